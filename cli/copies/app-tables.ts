@@ -1,19 +1,36 @@
 /** The tables that Cairn has in an application's database, for the commands that use them without a service. */
-import { homeIn, isElsewhere, NOWHERE } from "../../client/src/coordinator/home.ts";
+import {
+  actualHome,
+  barred,
+  type Home,
+  homeIn,
+  isBarred,
+  isElsewhere,
+  type Place,
+} from "../../client/src/coordinator/home.ts";
 import * as inMysql from "../../client/src/databases/mysql/identity-table.ts";
 import { literal, quoted } from "../../client/src/databases/mysql/text.ts";
-import { placeIn, placeSql } from "../../client/src/databases/postgres/place.ts";
+import { placeIn, placeSql, raiseSequence } from "../../client/src/databases/postgres/place.ts";
 import * as inPostgres from "../../client/src/databases/postgres/tables.ts";
 import type { Kind } from "../../local/database-url.ts";
 import type { Pool } from "../../local/relay/databases.ts";
+import { counted } from "../../shared/diagnosis/words.ts";
 
-export interface AppTables {
+/** A store, or the tables of an application. */
+export interface Part {
+  /** Undefined if it has noted none. */
+  readonly home: Home | undefined;
+  readonly place: Place;
+  /** What `empty` would delete, for people. */
+  describe(): Promise<string>;
+  settle(home: Home): Promise<void>;
+  /** Afterwards, an application's tables refuse each store that they have used, except this one. */
+  empty(home: Home, keptStoreId?: string | null): Promise<void>;
+}
+
+export interface AppTables extends Part {
   /** The store that the outbox belongs to. Until it has one, all that the database has used. */
   readonly owners: readonly string[];
-  /** Undefined if they have noted no home. */
-  readonly isCopy: boolean | undefined;
-  /** Afterwards, they refuse each store that they have used, except this one. */
-  empty(keptStoreId: string | null | undefined): Promise<void>;
 }
 
 /** In the order in which they are emptied. The last ones say that this is a copy, so an interrupted command can be repeated. */
@@ -35,39 +52,59 @@ export async function findAppTables(
     where table_schema = ${textOf(schema)} and table_name like 'cairn%'`);
   const tables = TABLES.filter((table) => columns.some(({ name }) => String(name) === table));
   if (tables.length === 0) return undefined;
-  const rowsOf = async (table: string, more = "1"): ReturnType<Pool["rows"]> =>
-    tables.includes(table) ? pool.rows(`select t.*, ${more} as place from ${prefix}${table} t`) : [];
-  const known = await rowsOf("cairn_databases", isMysql ? inMysql.SERVER : placeSql("tableoid"));
-  const used = known.filter(({ home }) => String(home) !== NOWHERE);
-  const lock = await rowsOf("cairn_outbox_lock");
-  const owners = (lock.length > 0 ? lock : used).map(({ store_id }) => String(store_id));
-  const verdicts = used.flatMap(({ store_id, home: json, place }) => {
-    const home = homeIn(json);
-    if (home === undefined || !owners.includes(String(store_id))) return [];
-    return isElsewhere(home, isMysql ? inMysql.placeIn(schema, place, address) : placeIn(place, address));
-  });
+  const rowsOf = async (table: string, what = "*"): ReturnType<Pool["rows"]> =>
+    tables.includes(table) ? pool.rows(`select ${what} from ${prefix}${table}`) : [];
+  const databases = `${prefix}cairn_databases`;
+  const [here] = await pool.rows(
+    `select ${isMysql ? inMysql.SERVER : placeSql(`to_regclass(${textOf(databases)})::oid`)} as place`,
+  );
+  const place = isMysql ? inMysql.placeIn(schema, here?.place, address) : placeIn(here?.place, address);
+  const known = (await rowsOf("cairn_databases")).map((row) => ({
+    id: String(row.store_id),
+    turn: Number(row.turn),
+    home: homeIn(row.home),
+  }));
+  const lock = (await rowsOf("cairn_outbox_lock")).map(({ store_id }) => String(store_id));
+  const owners = lock.length > 0 ? lock : known.flatMap(({ id, home }) => (isBarred(home) ? [] : id));
+  const homes = known.flatMap(
+    ({ id, home }) => ((owners.length === 0 || owners.includes(id)) && actualHome(home)) || [],
+  );
+  const hasHome = columns.some(({ name, field }) => `${name}.${field}` === "cairn_databases.home");
+  const noteHome = async (next: Home, barsAll: boolean): Promise<void> => {
+    for (const { id, home } of hasHome ? known : []) {
+      const json = JSON.stringify(barsAll || isBarred(home) ? barred(next) : next);
+      await pool.rows(`update ${databases} set home = ${textOf(json)} where store_id = ${textOf(id)}`);
+    }
+  };
   return {
     owners,
-    isCopy: verdicts.length === 0 ? undefined : !verdicts.includes(false),
-    async empty(keptStoreId) {
-      const hasHome = columns.some(({ name, field }) => `${name}.${field}` === "cairn_databases.home");
+    place,
+    home: homes.find((home) => !isElsewhere(home, place)) ?? homes[0],
+    async describe() {
+      const count = Number((await rowsOf("cairn_outbox", "count(*) as count"))[0]?.count ?? 0);
+      return `the commit records in ${schema}, and ${counted(count, "job")} in its outbox`;
+    },
+    async settle(home) {
+      if (!isMysql && tables.includes("cairn_outbox"))
+        await raiseSequence(`${prefix}cairn_outbox`, "id", async (text) => (await pool.rows(text))[0]?.outcome);
+      await noteHome(home, false);
+    },
+    async empty(home, keptStoreId) {
+      // A store that has had no turn is the copy's own, on which its programs were held.
+      const unused = known.filter(({ id, turn }) => turn <= 0 && !lock.includes(id)).map(({ id }) => id);
+      const kept = [keptStoreId ?? "", ...(unused.length < known.length ? unused : [])].map(textOf);
       for (const table of tables) {
-        const isMarked = table === "cairn_databases" && hasHome;
-        await pool.rows(
-          `delete from ${prefix}${table}${isMarked ? ` where store_id = ${textOf(keptStoreId ?? "")}` : ""}`,
-        );
-        if (isMarked) await pool.rows(`update ${prefix}${table} set home = ${textOf(NOWHERE)}`);
+        const isBarring = table === "cairn_databases" && hasHome;
+        await pool.rows(`delete from ${prefix}${table}${isBarring ? ` where store_id in (${kept})` : ""}`);
       }
+      await noteHome(home, true);
     },
   };
 }
 
-/** In PostgreSQL, for the schemas that were restored together with this store. Their programs then note the new home. */
-export async function forgetHomes(pool: Pool, storeId: string): Promise<void> {
-  const tables =
-    await pool.rows(`select format('%I.%I', table_schema, table_name) as name from information_schema.columns
+/** The schemas of a PostgreSQL database whose tables note a home. */
+export async function schemasWithHome(pool: Pool): Promise<readonly string[]> {
+  const rows = await pool.rows(`select table_schema as name from information_schema.columns
     where table_name = 'cairn_databases' and column_name = 'home'`);
-  for (const { name } of tables) {
-    await pool.rows(`update ${name} set home = null where store_id = ${inPostgres.literal(storeId)}`);
-  }
+  return rows.map(({ name }) => String(name));
 }

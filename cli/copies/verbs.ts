@@ -2,11 +2,19 @@
  * A database may have a store, an application's tables, or both. Each of them notes its home, and is judged on its own, because a copy of
  * one schema may lie beside the original. See `client/src/coordinator/home.ts`.
  */
-import { addressOf, isDeclaredOriginal } from "../../client/src/coordinator/home.ts";
-import type { DatabaseUrl } from "../../local/database-url.ts";
+import {
+  addressOf,
+  type Environment,
+  type Home,
+  holdOf,
+  isElsewhere,
+  readEnvironment,
+  settledAt,
+} from "../../client/src/coordinator/home.ts";
 import { dialects, type Pool } from "../../local/relay/databases.ts";
 import { reasonsOf } from "../../local/relay/errors.ts";
-import { StoreHome } from "../../local/storage/postgres/home.ts";
+import type { Connected } from "../../local/storage/postgres/connect.ts";
+import { locateStore } from "../../local/storage/postgres/home.ts";
 import { changeHold } from "../../shared/broker/restore/hold.ts";
 import { formatKey, storeKey } from "../../shared/records/keys.ts";
 import { readStore } from "../../shared/records/store.ts";
@@ -16,103 +24,149 @@ import { inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { databaseUrlOf } from "../relay/database-url.ts";
-import { declare } from "../relay/repair.ts";
+import { resumeWith } from "../relay/repair.ts";
 import { type SideOptions, withSides } from "../relay/sides.ts";
 import { tableOf } from "../store/place.ts";
-import { type AppTables, findAppTables, forgetHomes } from "./app-tables.ts";
+import { type AppTables, findAppTables, type Part, schemasWithHome } from "./app-tables.ts";
 
 export interface CopyOptions extends SideOptions {
   readonly table?: string;
   readonly force?: true;
+  readonly deleteJobs?: true;
 }
 
 interface Contents {
-  readonly url: DatabaseUrl;
-  readonly pool: Pool;
+  /** The database, for people. */
+  readonly shown: string;
+  readonly environment: Environment;
   readonly app: AppTables | undefined;
-  readonly store?: StoreInside;
+  readonly store: StoreInside | undefined;
+  /** The tables of all schemas. Only for PostgreSQL. */
+  allApps(): Promise<readonly (AppTables | undefined)[]>;
 }
 
-interface StoreInside {
+interface StoreInside extends Part {
   readonly id: string | null;
-  readonly isCopy: boolean;
-  settle(): Promise<void>;
-  empty(): Promise<void>;
 }
 
 export async function resume(options: CopyOptions): Promise<void> {
-  const needsService = await withContents(options, async ({ url, pool, app, store }) => {
-    if (store?.id) await forgetHomes(pool, store.id);
-    if (store?.isCopy) await store.settle();
+  const { done, needsService } = await withContents(options, async ({ shown, environment, app, store, allApps }) => {
     const usesOther = app !== undefined && app.owners.length > 0 && !app.owners.includes(String(store?.id));
-    if (store !== undefined || !usesOther) print(`${url.shown} counts as the original.\n`);
-    return usesOther;
+    // These schemas were restored together with the store, so none of their rows can have been sent.
+    const beside = store ? (await allApps()).filter((one) => one?.owners.includes(String(store.id))) : [];
+    for (const part of [...(app?.owners.length === 0 ? [app] : []), ...beside, store])
+      await part?.settle(settledAt(part.place, part.home, environment));
+    return {
+      done: `${shown} counts as the original${nameText(environment, (app?.home ?? store?.home)?.name)}.\n`,
+      needsService: usesOther || (app !== undefined && options.url !== undefined),
+    };
   });
-  if (needsService) await withSides(options, (sides) => declare(sides, "resume"));
+  if (needsService) await withSides(options, (sides) => resumeWith(sides, done));
+  else print(done);
 }
 
-export const adopt = ({ force, ...options }: CopyOptions): Promise<void> =>
-  withContents(options, async ({ url, app, store }) => {
-    if (isDeclaredOriginal()) {
-      throw new Failure(["CAIRN_IS_ORIGINAL says that this is production: remove it from the settings of a copy"]);
-    }
-    const emptiesStore = store !== undefined && (force || store.isCopy);
-    const emptiesApp = app !== undefined && (force || (app.isCopy ?? emptiesStore));
-    if (!emptiesStore && !emptiesApp) {
+export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<void> =>
+  withContents(options, async ({ shown, environment, app, store }) => {
+    const isCopy = ({ home, place }: Part): boolean => {
+      if (force) return !(home?.isAdopted && environment.isGiven && home.name === environment.name);
+      return home !== undefined && isElsewhere(home, place) && holdOf(home, place, environment) !== undefined;
+    };
+    const emptiesStore = store !== undefined && isCopy(store);
+    const emptiesApp = app !== undefined && (isCopy(app) || (app.home === undefined && emptiesStore));
+    // In this order, the store stays held if the command is interrupted.
+    const copies: readonly Part[] = [...(emptiesApp ? [app] : []), ...(emptiesStore ? [store] : [])];
+    if (copies.length === 0) return confirmAdopted(shown, [app ?? [], store ?? []].flat(), environment);
+    const contents = (await Promise.all(copies.map((part) => part.describe()))).join(", and ");
+    if (!deleteJobs) {
       throw new Failure([
-        `${url.shown} looks like no copy, or was adopted already, so nothing was deleted: check the URL. If it is a copy, add --force`,
+        `in ${shown}, this would delete ${contents}`,
+        "If the database is for staging or tests, add --delete-jobs. If it replaces the original, run `cairn database resume` instead",
       ]);
     }
-    // In this order, the store stays held if the command is interrupted.
-    if (emptiesApp) await app.empty(emptiesStore ? undefined : store?.id);
-    if (emptiesStore) await store.empty();
-    const emptied = [emptiesStore && "store", emptiesApp && "outbox"].filter(Boolean).join(" and the ");
-    print(
-      `${url.shown} is a database of its own, and the ${emptied} there ${emptiesStore && emptiesApp ? "are" : "is"} empty.\n`,
-    );
+    for (const part of copies) {
+      const home: Home = { ...settledAt(part.place, undefined, environment), isAdopted: true };
+      await part.empty(home, emptiesStore ? undefined : store?.id);
+    }
+    print(`${shown} is a database of its own${nameText(environment)}. Deleted: ${contents}.\n`);
     print("Restart the programs that use it, so that they declare their queues.\n");
   });
 
-async function withContents<T>(options: CopyOptions, work: (contents: Contents) => Promise<T>): Promise<T> {
-  const url = databaseUrlOf(options.database);
-  const inspect = async (pool: Pool, address: string | undefined, store?: StoreInside): Promise<T> => {
-    const app = await findAppTables(pool, url.kind, options.schema, address);
-    if (app === undefined && store === undefined) {
-      throw new Failure([`${url.shown} has no tables of Cairn: check the URL, --schema and --table`]);
-    }
-    return work({ url, pool, app, ...(store && { store }) });
-  };
-  let pool: Pool | undefined;
-  try {
-    const own = dialects[url.kind].poolFor(url.secret);
-    pool = own;
-    if (url.kind === "mysql") {
-      const { hostname, port, searchParams } = new URL(url.secret);
-      return await inspect(own, addressOf(searchParams.get("socketPath") || hostname, port || 3306));
-    }
-    const place = { url: url.secret, setting: "--database", table: tableOf(options.table) };
-    return await inDatabase(place, async (connected) => {
-      const { database, hasStore, newClient } = connected;
-      const { host, port } = newClient();
-      if (!hasStore) return inspect(own, addressOf(host, port));
-      const table = tableIn(database);
-      const [home, store] = [new StoreHome(table, connected, () => {}, true), new PostgresStore(table)];
-      return inspect(own, addressOf(host, port), {
-        id: readStore(await store.read(storeKey)).storeId,
-        isCopy: await home.looksLikeCopy(),
-        settle: () => home.settleHere(),
-        async empty() {
-          // Not through the store's own connections, whose statements have a time limit.
-          await own.rows(`delete from ${database.schema}.commands;
-            delete from ${database.schema}.records where pk <> decode('${rowKeyOf(formatKey).pk}', 'hex')`);
-          await changeHold(store, undefined, Date.now());
-          await home.settleHere();
-        },
-      });
-    });
-  } catch (error) {
-    throw error instanceof Failure ? error : new Failure(reasonsOf(error, url.kind));
-  } finally {
-    await pool?.end();
+/** A copy at its original's address looks like the original. So only an earlier `adopt` proves that it has none of its jobs. */
+async function confirmAdopted(shown: string, parts: readonly Part[], environment: Environment): Promise<void> {
+  const other = parts.find(({ home, place }) => home && holdOf(home, place, environment))?.home;
+  if (other !== undefined || !parts.some(({ home }) => home?.isAdopted)) {
+    const state = other ? `belongs to the environment "${other.name}", and has not moved` : "looks like the original";
+    throw new Failure([
+      `${shown} ${state}, so nothing was deleted: check the URL and CAIRN_ENVIRONMENT. If it is a copy, add --force`,
+    ]);
   }
+  for (const { home, place, settle } of parts) if (home?.isAdopted) await settle(settledAt(place, home, environment));
+  print(`${shown} was adopted already, so nothing was deleted.\n`);
+}
+
+function nameText({ name }: Environment, former?: string): string {
+  if ((name ?? former) === undefined) return ", without a name";
+  return `, with the name "${name ?? former}"${name && former && name !== former ? ` in place of "${former}"` : ""}`;
+}
+
+async function withContents<T>(options: CopyOptions, work: (contents: Contents) => Promise<T>): Promise<T> {
+  const { kind, secret, shown } = databaseUrlOf(options.database);
+  try {
+    const environment = readEnvironment(process.env);
+    const pool = dialects[kind].poolFor(secret);
+    const inspect = async (address: string | undefined, store?: StoreInside): Promise<T> => {
+      const appIn = (schema: string | undefined): Promise<AppTables | undefined> =>
+        findAppTables(pool, kind, schema, address);
+      const app = await appIn(options.schema);
+      if (app === undefined && store === undefined) {
+        throw new Failure([`${shown} has no tables of Cairn: check the URL, --schema and --table`]);
+      }
+      return work({
+        shown,
+        environment,
+        app,
+        store,
+        allApps: async () => Promise.all((await schemasWithHome(pool)).map(appIn)),
+      });
+    };
+    await using _ = { [Symbol.asyncDispose]: pool.end };
+    if (kind === "mysql") {
+      const { hostname, port, searchParams } = new URL(secret);
+      return await inspect(addressOf(searchParams.get("socketPath") || hostname, port || 3306));
+    }
+    return await inDatabase(
+      { url: secret, setting: "--database", table: tableOf(options.table) },
+      async (connected) => {
+        const { host, port, user } = connected.newClient();
+        return inspect(addressOf(host, port, user), connected.hasStore ? await findStore(connected, pool) : undefined);
+      },
+    );
+  } catch (error) {
+    throw error instanceof Failure ? error : new Failure(reasonsOf(error, kind));
+  }
+}
+
+async function findStore(connected: Connected, pool: Pool): Promise<StoreInside | undefined> {
+  const { schema } = connected.database;
+  const table = tableIn(connected.database);
+  const store = new PostgresStore(table);
+  const located = await locateStore(table, connected);
+  const settle = async (home: Home): Promise<void> => {
+    if ((await (await locateStore(table, connected))?.note(home)) === false) await settle(home);
+  };
+  return (
+    located && {
+      ...located,
+      id: readStore(await store.read(storeKey)).storeId,
+      describe: async () => `all queues, jobs, timers and subscriptions in ${schema}`,
+      settle,
+      async empty(home) {
+        // Not through the store's own connections, whose statements have a time limit.
+        await pool.rows(`delete from ${schema}.commands;
+        delete from ${schema}.records where pk <> decode('${rowKeyOf(formatKey).pk}', 'hex')`);
+        await changeHold(store, undefined, Date.now());
+        await settle(home);
+      },
+    }
+  );
 }

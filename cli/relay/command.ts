@@ -7,7 +7,7 @@ import { type CairnCommand, countUpTo, repeated, secondsOf, secondsUpTo } from "
 import { misuse } from "../failure.ts";
 import { databaseUrlOf } from "./database-url.ts";
 import { forget } from "./forget.ts";
-import { declare, resolve, showStatus } from "./repair.ts";
+import { resolve, showStatus } from "./repair.ts";
 import { runRelay } from "./run.ts";
 import { type SideOptions, withSides } from "./sides.ts";
 
@@ -41,7 +41,7 @@ export function addRelayCommand(program: CairnCommand): void {
   const status = databaseCommand(relay, "status")
     .explain(
       "Counts the waiting rows, and lists those that are set aside.",
-      "The exit code is 2 if any are old or set aside, or if the database needs `adopt` or `resume`.",
+      "The exit code is 2 if any are old or set aside, or if the database is held.",
     )
     .option("--old <AGE>", "when a waiting row is a problem; default: 5m", secondsOf)
     .option("--json", "print JSON")
@@ -70,18 +70,15 @@ export function addRelayCommand(program: CairnCommand): void {
       return withSides(resolving.optsWithGlobals(), (sides) => resolve(sides, action, all ? undefined : ids));
     });
 
-  const declarations = [
-    [
-      "adopt",
-      "Gives a database a new id, as for a move to another service.",
-      "For a staging copy, run `cairn database adopt` instead.",
-    ],
-    ["resume", "Continues with a database after its restore or failover.", "Stop the former server first."],
-  ] as const;
-  for (const [verb, summary, advice] of declarations) {
-    const declaring = databaseCommand(relay, verb)
-      .explain(summary, `${advice} The waiting rows are set aside, because they may have been sent.`)
-      .action(() => withSides(declaring.optsWithGlobals(), (sides) => declare(sides, verb)));
+  for (const verb of ["adopt", "resume"]) {
+    relay
+      .command(verb, { hidden: true })
+      .allowUnknownOption()
+      .action(() => {
+        throw misuse(
+          `relay ${verb} has been removed: run \`cairn database resume\`, which also accepts another service`,
+        );
+      });
   }
 }
 

@@ -27,18 +27,18 @@ export const resolve = async (
   await printStatus(db, false);
 };
 
-/** Says whether the database is a copy or the original. */
-export const declare = async (sides: Sides, verb: "adopt" | "resume"): Promise<void> => {
+/** The part of `cairn database resume` that needs the service. `done` is printed after it. */
+export const resumeWith = async (sides: Sides, done: string): Promise<void> => {
   const db = await open(sides, false);
-  await db[verb]();
-  print(`${sides.databaseUrl} ${verb === "adopt" ? "has an id of its own" : "counts as the original"}.\n`);
+  await db.takeAsOwn();
+  print(done);
   await printStatus(db, false);
 };
 
 /** A recovery on a copy would make the original look like one. New tables in a mistyped schema would look like an empty outbox. */
 export const open = (sides: Sides, onlyLooks = true): Promise<Relayed> =>
   sides.open({
-    createTables: false,
+    createTables: !onlyLooks,
     recoverEverySeconds: 0,
     [ONLY_LOOKS]: onlyLooks,
     onError: (error) => warn(explain(error)),

@@ -1,11 +1,11 @@
 /**
  * A script that forgets `service` would embed a second store, and send its jobs where no worker looks. So `openCairn` first asks the
- * application's schema which store it belongs to. That is the owner of its outbox, which only `adopt()` changes. Until the outbox has
+ * application's schema which store it belongs to. That is the owner of its outbox, which only a command changes. Until the outbox has
  * an owner, it is any store that the schema has been used with.
  */
 import type { StoreStatus } from "../../client/src/api.ts";
 import type { Cairn } from "../../client/src/cairn.ts";
-import { NOWHERE } from "../../client/src/coordinator/home.ts";
+import { homeIn, isBarred } from "../../client/src/coordinator/home.ts";
 import type { Sql } from "../../client/src/databases/postgres/sql.ts";
 import { isMissing, namesIn } from "../../client/src/databases/postgres/tables.ts";
 
@@ -21,12 +21,9 @@ export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner
   const storesIn = async (table: string): Promise<unknown[]> =>
     (await isMissing(sql, table))
       ? []
-      : (
-          await sql.outside(
-            `select store_id as id from ${table} t where to_jsonb(t) ->> 'home' is distinct from $1::text`,
-            [NOWHERE],
-          )
-        ).map(({ id }) => id);
+      : (await sql.outside(`select store_id as id, to_jsonb(t) ->> 'home' as home from ${table} t`)).flatMap(
+          ({ id, home }) => (isBarred(homeIn(home)) ? [] : [id]),
+        );
   const ofOutbox = await storesIn(outboxLock);
   const owners = ofOutbox.length > 0 ? ofOutbox : await storesIn(databases);
   if (owners.length === 0) return undefined;
@@ -34,8 +31,8 @@ export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner
     throw new Error(
       `the schema "${schema}" belongs to another Cairn store (${owners.join(", ")}), whose workers would never see the jobs of this process. ` +
         "Pass the same service or table as your other processes do, or give a second store its own schema. If this database is a copy, " +
-        "run `cairn database adopt --database URL`, which deletes its jobs. If that store is gone for good, " +
-        "open once with { service: await embedCairn(pool) }, and call db.adopt()",
+        "run `cairn database adopt --delete-jobs --database URL`. If that store is gone for good, " +
+        "run `cairn start --database URL` for a moment, and with its address, `cairn database resume --database URL --url SERVICE`",
     );
   };
   return {

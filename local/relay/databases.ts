@@ -18,8 +18,7 @@ export type Relayed = Pick<
   | "checkIdentity"
   | "databaseId"
   | "resolveSetAside"
-  | "adopt"
-  | "resume"
+  | "takeAsOwn"
   | "stop"
 >;
 

@@ -7,9 +7,6 @@ import { type Kind, withoutPasswords } from "../database-url.ts";
 /** The client's errors name its methods. An operator of the relay has commands instead. */
 const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
   [/call resolveSetAside\(\)/g, "run `cairn relay resolve`"],
-  [/resolveSetAside\("(send|delete)"\)/g, "`cairn relay resolve $1 --all`"],
-  [/call (adopt|resume)\(\)(?:, or run `cairn relay \1`)?/g, "run `cairn relay $1`"],
-  [/(adopt|resume)\(\) was called/g, "`cairn relay $1`"],
   [
     /: run the SQL of tables\("([^"]+)".*?\)(?= with)/g,
     ": check --schema, or run the SQL of `cairn relay --print-sql --schema $1`",

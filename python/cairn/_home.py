@@ -1,6 +1,6 @@
 """A worker on a copy of production's database must not take production's jobs.
 
-Each row of `cairn_databases` notes where it lives. `client/src/coordinator/home.ts` explains the rule, which is
+Each row of `cairn_databases` notes its name and where it lives. `client/src/coordinator/home.ts` explains the rule, which is
 the same here. The relay notes the home, and a worker only adds the address by which it reaches the server.
 """
 
@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 import os
-from typing import Any
+import re
 
 from ._database import Connection
+from ._errors import warn_once
 
 # The database, the home of a row of `cairn_databases`, and where this connection finds that row.
 IN_POSTGRES = (
@@ -21,39 +22,65 @@ IN_MYSQL = "database(), home, '', '', concat(cast(@@hostname as binary), ':', @@
 
 _MOST_ADDRESSES = 20
 
+COMMANDS = (
+    "If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`. If it is"
+    " for staging or tests, keep it away from production's service, and run"
+    " `cairn database adopt --delete-jobs --database URL`"
+)
 
-def check(db: Connection, database: str, noted: str, table: str, file: str, server: str) -> str | None:
-    """Raises if this is a copy. Returns the home with this worker's address, if it lacks that."""
-    declared = os.environ.get("CAIRN_IS_ORIGINAL") or "0"
-    if declared not in ("0", "1"):
-        raise RuntimeError(f"CAIRN_IS_ORIGINAL must be 0 or 1, not {declared!r}")
-    if not noted or declared == "1":
+
+def read_name() -> str | None:
+    """The environment of this process. Raises if the variables are wrong."""
+    if os.environ.get("CAIRN_IS_ORIGINAL", "") not in ("", "0"):
+        raise ValueError(
+            "CAIRN_IS_ORIGINAL has been removed: set CAIRN_ENVIRONMENT=production in its place, and with that, run"
+            " `cairn database resume --database URL` once"
+        )
+    given = os.environ.get("CAIRN_ENVIRONMENT", "").strip()
+    if not re.fullmatch("[!-~]{0,100}", given):
+        raise ValueError(f"CAIRN_ENVIRONMENT must be 1 to 100 ASCII characters without spaces, not {given!r}")
+    return given or ("test" if os.environ.get("NODE_ENV") == "test" else None)
+
+
+def check(db: Connection, name: str | None, found: list[str]) -> str | None:
+    """Raises unless the database is this worker's own. Returns the home with its address, if it lacks that."""
+    database, noted, table, file, server = found
+    if not noted:
         return None
     home = json.loads(noted)
     if db.vendor == "postgresql":
         database_id = file.rpartition("/")[0].rpartition("/")[2]
     else:
         database_id = database = (db.prefix[1:-2].replace("``", "`").replace("%%", "%") or database).lower()
-    address, addresses = _address_of(db.raw), home["addresses"]
+    address, addresses = _address_of(db), home["addresses"]
     is_new = address is not None and address not in addresses
-    if (
+    is_elsewhere = (
         home["table"] != table
         or (home["databaseId"] != database_id and home["database"] != database)
         or (home["server"] != server and addresses and is_new)
-    ):
-        raise RuntimeError(
-            "this database is a copy, so the worker takes no jobs. If it replaces the original, as after a restore or a"
-            " move, run `cairn database resume --database URL`. If it is for staging or tests, give it a service of its"
-            " own, and run `cairn database adopt --database URL`, which deletes its jobs"
+    )
+    if name and "name" in home:
+        if home["name"] != name:
+            raise RuntimeError(
+                f'this database belongs to the environment "{home["name"]}", not to "{name}", so the worker takes no'
+                f" jobs. Check the URL and CAIRN_ENVIRONMENT, which the commands also read. {COMMANDS}"
+            )
+    elif is_elsewhere:
+        raise RuntimeError(f"this database has moved or is a copy, so the worker takes no jobs. {COMMANDS}")
+    elif os.environ.get("CAIRN_ENVIRONMENT", "").strip():
+        warn_once(
+            f'the database "{database}" has no name, so a move would stop its jobs: run'
+            " `cairn database resume --database URL` once, with the CAIRN_ENVIRONMENT of this process"
         )
     # As the only address, it would make the relay's look like that of a copy after a restart.
-    if not (is_new and addresses):
+    if is_elsewhere or not (is_new and addresses):
         return None
     return json.dumps({**home, "addresses": [*addresses, address][-_MOST_ADDRESSES:]})
 
 
-def _address_of(raw: Any) -> str | None:
-    """None if the driver hides it."""
+def _address_of(db: Connection) -> str | None:
+    """None if the driver hides it. A pooler may tell a provider's projects apart by `postgres.PROJECT`."""
+    raw = db.raw
     source = raw.info if hasattr(getattr(raw, "info", None), "host") else raw
     host = getattr(source, "unix_socket", None) or getattr(source, "host", None)
     # mysqlclient says "HOST via TCP/IP", or "Localhost via UNIX socket".
@@ -61,4 +88,6 @@ def _address_of(raw: Any) -> str | None:
         host = raw.get_host_info().partition(" via ")[0]
     if not isinstance(host, str):
         return None
-    return f"{'localhost' if host in ('127.0.0.1', '::1') else host.lower()}:{getattr(source, 'port', None)}"
+    address = f"{'localhost' if host in ('127.0.0.1', '::1') else host.lower()}:{getattr(source, 'port', None)}"
+    project = db.vendor == "postgresql" and re.search(r"\.([^.]+)$", str(getattr(source, "user", "")))
+    return f"{address}/{project[1]}" if project else address

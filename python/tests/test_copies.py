@@ -74,7 +74,7 @@ def home_of(db):
 
 @on("psycopg", "django", "sqlalchemy on mariadb")
 def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart(
-    stage, service, clock, until_logged, monkeypatch
+    stage, service, clock, until_logged
 ):
     def note(home):
         stage.db.query("update cairn_databases set home = %s", json.dumps(home))
@@ -84,7 +84,7 @@ def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart
         return json.loads(stage.db.query("select home from cairn_databases")[0][0])
 
     def is_reported(count):
-        until_logged("`cairn database adopt --database URL`", count)
+        until_logged("`cairn database adopt --delete-jobs --database URL`", count)
 
     home, shop = home_of(stage.db), Shop(stage, max_deliveries=1)
     note({**home, "server": "another"})
@@ -103,9 +103,31 @@ def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart
     until(lambda: service.calls[-1].step == "receive")
     note({**noted(), "databaseId": "another", "database": "production"})
     is_reported(2)
-    shop.send("jam")
-    monkeypatch.setenv("CAIRN_IS_ORIGINAL", "1")
-    shop.expect_handled("tea", "milk", "jam")
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+@pytest.mark.parametrize(("variable", "name"), [("CAIRN_ENVIRONMENT", "production"), ("NODE_ENV", "test")])
+def test_a_worker_with_a_name_takes_jobs_only_from_a_database_of_that_name_wherever_it_is(
+    stage, service, clock, until_logged, monkeypatch, variable, name
+):
+    monkeypatch.setenv(variable, name)
+    home, shop = home_of(stage.db), Shop(stage, max_deliveries=1)
+    stage.db.query("update cairn_databases set home = %s", json.dumps({**home, "name": "staging"}))
+    shop.send("tea")
+    stage.work()
+    until_logged(f'belongs to the environment "staging", not to "{name}"')
+    assert service.calls_of("receive") == []
+
+    stage.db.query("update cairn_databases set home = %s", json.dumps({**home, "server": "another", "name": name}))
+    shop.expect_handled("tea")
+
+
+@pytest.mark.parametrize(("variable", "value"), [("CAIRN_IS_ORIGINAL", "1"), ("CAIRN_ENVIRONMENT", "my shop")])
+def test_a_wrong_variable_stops_the_start(stage, monkeypatch, variable, value):
+    monkeypatch.setenv(variable, value)
+    Shop(stage)
+    with pytest.raises(ValueError, match=variable):
+        stage.app.run()
 
 
 def test_a_worker_with_a_backlog_notices_a_copy_too(stage, service, clock, until_logged):

@@ -99,7 +99,7 @@ const describe: Readonly<
     return `${used.join(", ")}${reserved}: new ${terms.message}s ${overflow === "ring" ? "replace old ones" : "are refused"}`;
   },
   "store-held"({ listed: { depth }, sources, holdReason }, terms) {
-    const command = holdReason === "copy" ? "database resume or adopt" : "reconcile";
+    const command = holdReason === "copy" || holdReason === "environment" ? "database resume or adopt" : "reconcile";
     return holdReason && depth !== "0" && sources.length === 0
       ? `the store is held: no consumer gets ${terms.message}s until cairn ${command} has run`
       : undefined;

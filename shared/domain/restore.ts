@@ -40,15 +40,22 @@ export interface Evidence {
   readonly isLimited: boolean;
 }
 
+/** Why one process does no work in a store in PostgreSQL. It is not stored. */
+export type HomeHold = "copy" | "environment";
+
 /** Why a store does no work. */
-export type HoldReason = "restore" | "gone-back" | "copy";
+export type HoldReason = "restore" | "gone-back" | HomeHold;
+
+const RESUME_OR_ADOPT =
+  "If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`. If it is for staging or tests, run `cairn database adopt --delete-jobs --database URL`.";
 
 export const HELD_TEXTS: Readonly<Record<HoldReason, string>> = {
   restore:
     "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.",
   "gone-back":
     "This store is held: it lacks what a database has seen of it, so it has gone back, as after a restore or an asynchronous failover. It delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.",
-  copy: "This store is held: its database is a copy, which would run the jobs, timers and webhooks of the original again. If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`. If it is for staging or tests, run `cairn database adopt --database URL`, which deletes its jobs.",
+  copy: `This store is held: its database has moved or is a copy, which would run the jobs, timers and webhooks of the original again. ${RESUME_OR_ADOPT}`,
+  environment: `This store is held: its database belongs to another environment than this process. Check the URL and CAIRN_ENVIRONMENT, which the commands also read. ${RESUME_OR_ADOPT}`,
 };
 
 /** Callers add their own sentences to a refusal's text. */

@@ -4,7 +4,7 @@
  */
 import { FIRST_FORMAT, FORMAT } from "../domain/format.ts";
 import type { Hold, HoldReason } from "../domain/restore.ts";
-import { integer, json } from "./item-reader.ts";
+import { integer, json, text } from "./item-reader.ts";
 import { formatKey } from "./keys.ts";
 import { versionOf } from "./replication/metadata.ts";
 import { attributes, hasValue, type Item, mustExist, put, update, type Write } from "./write.ts";
@@ -19,6 +19,10 @@ export const putFormat = (format: number, read: Item | undefined, nowMs: number)
     value: format - 1,
   });
 
+/** For a new store in PostgreSQL, which belongs to the environment of the process that creates it. */
+export const firstFormat = (name: string | undefined, nowMs: number): Write & { kind: "put" } =>
+  putFormat(FORMAT, { en: name ?? "" }, nowMs);
+
 export const readHold = (item: Item | undefined): Hold | undefined =>
   item?.hd === undefined ? undefined : (json(item, "hd") as Hold);
 
@@ -26,24 +30,23 @@ export const readHold = (item: Item | undefined): Hold | undefined =>
 export const putHold = (hold: Hold | undefined, read: Item | undefined, nowMs: number): Write =>
   put(formatKey, formatItem(FORMAT, hold, read, nowMs), { is: "lacks-or-at-most", path: ["l"], value: FORMAT });
 
-/** Where a store in PostgreSQL lives. See `local/storage/postgres/home.ts`. */
-export interface NotedHome {
-  readonly json: string;
-  /** By this, a client recognizes its own database. */
-  readonly id: string;
-  /** The store is held, and the home is that of its original. */
-  readonly isCopy: boolean;
-}
+/** Where a store in PostgreSQL lives, and its environment. See `local/storage/postgres/home.ts`. */
+export const readHome = (item: Item): { readonly json: string | undefined; readonly name: string | undefined } => ({
+  json: item.hm === undefined ? undefined : (json(item, "hm") as { json: string }).json,
+  name: item.en ? text(item, "en") : undefined,
+});
 
-export const readHome = (item: Item | undefined): NotedHome | undefined =>
-  item?.hm === undefined ? undefined : (json(item, "hm") as NotedHome);
-
-/** Fails if another process has changed it since the `read`. */
-export const setHome = (home: NotedHome, read: Item | undefined): Write =>
-  update(formatKey, { set: attributes({ hm: JSON.stringify(home) }) }, mustExist, hasValue("hm", read?.hm));
+/** Fails if another process has changed them since the `read`. */
+export const setHome = (home: string, name: string | undefined, read: Item): Write =>
+  update(
+    formatKey,
+    { set: attributes({ hm: JSON.stringify({ json: home }), en: name ?? "" }) },
+    mustExist,
+    hasValue("hm", read.hm),
+    hasValue("en", read.en),
+  );
 
 export const readHoldReason = (item: Item | undefined): HoldReason | undefined => {
-  if (readHome(item)?.isCopy) return "copy";
   const hold = readHold(item);
   return hold && (hold.isNoticed ? "gone-back" : "restore");
 };
@@ -53,5 +56,6 @@ const formatItem = (format: number, hold: Hold | undefined, read: Item | undefin
   ...(hold && { hd: JSON.stringify(hold) }),
   // An operator who ends a hold has reconciled the store, and means to use it where it is now.
   ...(read?.hm !== undefined && (hold || !readHold(read)) && { hm: read.hm }),
+  ...(read?.en !== undefined && { en: read.en }),
   rv: Math.max(nowMs * 1_000, versionOf(read) + 1),
 });

@@ -1,6 +1,5 @@
 /**
- * Holds a store whose database is a copy: see `client/src/coordinator/home.ts`. A copy without work, such as a test's template, can do no
- * harm, and simply gets a new home.
+ * Holds this process if the store's database is not its own: see `client/src/coordinator/home.ts`.
  *
  * A nightly refresh can replace the tables under a running service. So each statement reports which server and which file have answered.
  * After a change, no call begins or commits until the home is checked again.
@@ -8,54 +7,86 @@
 import { isDeepStrictEqual } from "node:util";
 import {
   addressOf,
+  type Environment,
   type Home,
+  holdOf,
   homeAt,
   homeIn,
-  idOfHome,
-  isDeclaredOriginal,
   isElsewhere,
+  named,
   type Place,
+  warnIfUnnamed,
+  warnOfMove,
 } from "../../../client/src/coordinator/home.ts";
-import { placeIn, placeSql } from "../../../client/src/databases/postgres/place.ts";
-import { hasWork } from "../../../shared/broker/restore/has-work.ts";
+import { placeIn, placeSql, raiseSequence } from "../../../client/src/databases/postgres/place.ts";
+import { HELD_CACHE_MS } from "../../../shared/broker/base/format.ts";
 import { ignoreUnavailable, Outage } from "../../../shared/domain/refusal.ts";
-import { HELD_TEXTS, heldDetail } from "../../../shared/domain/restore.ts";
+import { HELD_TEXTS, type HomeHold, heldDetail } from "../../../shared/domain/restore.ts";
 import { readHome, setHome } from "../../../shared/records/format.ts";
 import { formatKey } from "../../../shared/records/keys.ts";
-import type { Item, Write } from "../../../shared/records/write.ts";
+import type { Write } from "../../../shared/records/write.ts";
 import type { CommitResult } from "../../../shared/store/port.ts";
 import { PostgresStore, type PostgresTable } from "../../../shared/store/postgres/store.ts";
 import type { Log } from "../../../shared/telemetry/log.ts";
 import type { Connected } from "./connect.ts";
 
+/** A store's home, and where a connection finds the store. */
+export interface Located {
+  readonly home: Home;
+  readonly place: Place;
+  readonly isNoted: boolean;
+  /** False if another process has changed the home since. */
+  note(home: Home): Promise<boolean>;
+}
+
+/** Undefined if a restore has created the tables, and has yet to fill them. */
+export async function locateStore(table: PostgresTable, { newClient }: Connected): Promise<Located | undefined> {
+  const { database } = table;
+  const store = new PostgresStore(table);
+  // The record comes first. Otherwise, another process could note a restart in between, which would look like another server.
+  const item = await store.read(formatKey);
+  if (item === undefined) return undefined;
+  const [[found] = []] = await database.read(`SELECT ${placeSql(`to_regclass($$${database.schema}.store$$)::oid`)}`);
+  const { host, port, user } = newClient();
+  const place = placeIn(found, addressOf(host, port, user));
+  const { json, name } = readHome(item);
+  const former = named(homeIn(json) ?? homeAt(place), name);
+  const note = async ({ name, ...home }: Home): Promise<boolean> => {
+    if (isElsewhere(former, place))
+      await raiseSequence(
+        `${database.schema}.commands`,
+        "number",
+        async (text) => (await database.write(text))[0]?.[0],
+      );
+    return (await store.commit([setHome(JSON.stringify(home), name, item)])).done;
+  };
+  return { home: former, place, isNoted: json !== undefined, note };
+}
+
 export class StoreHome {
-  /** How often this process has found that the store has become a copy. */
-  copiesFound = 0;
-  #isCopy = false;
+  hold: HomeHold | undefined;
+  /** How often a hold of this process has begun. */
+  holds = 0;
   readonly #table: PostgresTable;
-  readonly #address: string | undefined;
-  readonly #log: Log;
-  readonly #isVisitor: boolean;
+  readonly #connected: Connected;
+  readonly #environment: Environment;
+  readonly #log: Log | undefined;
   #checkedPlace: string | undefined;
+  #checkedAtMs = 0;
   #checking: Promise<void> | undefined;
 
-  /** A command is only a visitor: it may come through a tunnel, so its address proves nothing. */
-  constructor(table: PostgresTable, { newClient }: Connected, log: Log, isVisitor: boolean) {
-    const { host, port } = newClient();
+  /** Without a `log`, the process is a command, which notes nothing, because it may come through a tunnel. */
+  constructor(table: PostgresTable, connected: Connected, environment: Environment, log: Log | undefined) {
     this.#table = table;
-    this.#address = addressOf(host, port);
+    this.#connected = connected;
+    this.#environment = environment;
     this.#log = log;
-    this.#isVisitor = isVisitor;
   }
 
-  /** Whether the store has turned out to be a copy since `copiesFound` had this value, and still is one. */
-  isCopySince(copiesFound: number): boolean {
-    return this.#isCopy && this.copiesFound !== copiesFound;
-  }
-
-  /** Undefined if nothing has changed since the last check. */
+  /** Undefined if nothing has changed since the last check. A held process also looks whether a command has run. */
   checkIfMoved(): Promise<void> | undefined {
-    return this.#checkedPlace === this.#table.database.place ? undefined : this.check();
+    const isDue = this.hold !== undefined && performance.now() - this.#checkedAtMs >= HELD_CACHE_MS;
+    return isDue || this.#checkedPlace !== this.#table.database.place ? this.check() : undefined;
   }
 
   check(): Promise<void> {
@@ -65,81 +96,47 @@ export class StoreHome {
     return this.#checking;
   }
 
-  /** Whether the store is held as a copy, or was last used at another place. */
-  async looksLikeCopy(): Promise<boolean> {
-    const { home, isHeld, place } = await this.#look();
-    return isHeld || (home !== undefined && isElsewhere(home, place));
-  }
-
-  /** Ends the hold. The services then note their own addresses. */
-  async settleHere(): Promise<void> {
-    const { item, place } = await this.#look();
-    if (item === undefined || (await this.#note(homeAt({ ...place, address: undefined }), false, item))) return;
-    return this.settleHere();
-  }
-
   async #check(): Promise<void> {
     const checkedPlace = this.#table.database.place;
-    const { item, home, isHeld, place } = await this.#look();
-    // A restore has created the tables, and has yet to fill them.
-    if (item === undefined) return;
-    const hasMoved =
-      home !== undefined && isElsewhere(home, this.#isVisitor ? { ...place, address: undefined } : place);
-    const isCopy = hasMoved && !isDeclaredOriginal() && (isHeld || (await this.#hasWork()));
-    // A write fails if another process was faster. The work may then be that process's own.
-    if (isCopy && !isHeld && !(await this.#note(home, true, item))) return this.#check();
-    const next = homeAt(place, hasMoved ? undefined : home);
-    if (!isCopy && !this.#isVisitor && (isHeld || !isDeepStrictEqual(next, home))) {
+    const located = await locateStore(this.#table, this.#connected);
+    if (located === undefined) return;
+    const { home, place, isNoted, note } = located;
+    const hold = holdOf(home, place, this.#environment);
+    if (hold === undefined && this.#log !== undefined) {
+      const next = homeAt(place, home);
       // A database that is full or read-only still answers reads. The next check tries again.
-      if ((await this.#note(next, false, item).catch(ignoreUnavailable)) === false) return this.#check();
+      const isDone = (isNoted && isDeepStrictEqual(next, home)) || (await note(next).catch(ignoreUnavailable));
+      if (isDone === false) return this.#check();
+      if (isElsewhere(home, place)) warnOfMove(place, this.#environment);
+      warnIfUnnamed(home, this.#environment);
     }
-    if (isCopy && !this.#isCopy) {
-      this.copiesFound++;
-      if (!this.#isVisitor) this.#log(HELD_TEXTS.copy);
+    if (hold !== undefined && this.hold === undefined) {
+      this.holds++;
+      const names = ` The database's name is "${home.name}", and that of this process is "${this.#environment.name}".`;
+      this.#log?.(HELD_TEXTS[hold] + (hold === "environment" ? names : ""));
     }
-    this.#isCopy = isCopy;
+    this.hold = hold;
     this.#checkedPlace = checkedPlace;
-  }
-
-  /** The record comes first. Otherwise, another process could note a restart in between, which would look like another server. */
-  async #look(): Promise<{ item: Item | undefined; home: Home | undefined; isHeld: boolean; place: Place }> {
-    const { database } = this.#table;
-    const item = await new PostgresStore(this.#table).read(formatKey);
-    const noted = readHome(item);
-    const [[place] = []] = await database.read(`SELECT ${placeSql(`to_regclass($$${database.schema}.store$$)::oid`)}`);
-    return { item, home: homeIn(noted?.json), isHeld: noted?.isCopy === true, place: placeIn(place, this.#address) };
-  }
-
-  async #note(home: Home, isCopy: boolean, read: Item): Promise<boolean> {
-    const write = setHome({ json: JSON.stringify(home), id: idOfHome(home), isCopy }, read);
-    return (await new PostgresStore(this.#table).commit([write])).done;
-  }
-
-  async #hasWork(): Promise<boolean> {
-    const { database } = this.#table;
-    const outboxes = await database.read(`SELECT oid::regclass FROM pg_class WHERE relname = 'cairn_outbox'
-      AND has_schema_privilege(relnamespace, 'usage') AND has_table_privilege(oid, 'select')`);
-    for (const table of [`${database.schema}.commands`, ...outboxes.flat()]) {
-      if ((await database.read(`SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
-    }
-    return hasWork(new PostgresStore(this.#table));
+    this.#checkedAtMs = performance.now();
   }
 }
 
 /** The table for one call. A call that began before the hold, such as a long poll, commits nothing in the copy. */
 export class StoreAtHome extends PostgresStore {
   readonly #home: StoreHome;
-  readonly #copiesFound: number;
+  readonly #holds: number;
 
   constructor(table: PostgresTable, home: StoreHome) {
     super(table);
     this.#home = home;
-    this.#copiesFound = home.copiesFound;
+    this.#holds = home.holds;
   }
 
   override commit(writes: readonly Write[]): Promise<CommitResult> {
-    const commit = (): Promise<CommitResult> =>
-      this.#home.isCopySince(this.#copiesFound) ? Promise.reject(new Outage(heldDetail("copy"))) : super.commit(writes);
+    const commit = (): Promise<CommitResult> => {
+      const { hold, holds } = this.#home;
+      return hold && holds !== this.#holds ? Promise.reject(new Outage(heldDetail(hold))) : super.commit(writes);
+    };
     return this.#home.checkIfMoved()?.then(commit) ?? commit();
   }
 }

@@ -1,7 +1,7 @@
 import { FORMAT, NewerFormat } from "../../domain/format.ts";
 import { SETTINGS_CACHE_MS } from "../../domain/limits.ts";
-import type { HoldReason } from "../../domain/restore.ts";
-import { putFormat, readFormat, readHoldReason, readHome } from "../../records/format.ts";
+import type { HoldReason, HomeHold } from "../../domain/restore.ts";
+import { putFormat, readFormat, readHoldReason } from "../../records/format.ts";
 import { formatKey } from "../../records/keys.ts";
 import type { Store } from "../../store/port.ts";
 import type { StoreContext } from "./context.ts";
@@ -10,27 +10,41 @@ import type { StoreContext } from "./context.ts";
 export type Intent = "read" | "write";
 
 /** A held store does no work, so it can afford to notice the end of its hold soon. */
-const HELD_CACHE_MS = 1_000;
+export const HELD_CACHE_MS = 1_000;
 
 /** The store's format and hold as one process knows them. */
 export class StoreFormat {
-  /** See `restore/hold.ts`. */
-  holdReason: HoldReason | undefined;
+  readonly #home: { readonly hold: HomeHold | undefined } | undefined;
+  #storedHold: HoldReason | undefined;
   #isOutdated = false;
   #readAtMs = Number.NEGATIVE_INFINITY;
-  #copiesFound = 0;
+
+  constructor(home?: { readonly hold: HomeHold | undefined }) {
+    this.#home = home;
+  }
+
+  /** See `restore/hold.ts`. */
+  get holdReason(): HoldReason | undefined {
+    return this.homeHold ?? this.#storedHold;
+  }
+
+  set holdReason(reason: HoldReason | undefined) {
+    this.#storedHold = reason;
+  }
+
+  get homeHold(): HomeHold | undefined {
+    return this.#home?.hold;
+  }
 
   get isHeld(): boolean {
     return this.holdReason !== undefined;
   }
 
-  /** Reads the record at most every 30 s, or when `copiesFound` has risen. Raises an older format before a write. Throws `NewerFormat`. */
-  async check(context: StoreContext, intent: Intent, copiesFound = 0): Promise<void> {
+  /** Reads the record at most every 30 s. Raises an older format before a write. Throws `NewerFormat`. */
+  async check(context: StoreContext, intent: Intent): Promise<void> {
     const nowMs = context.now();
-    const isOld = nowMs - this.#readAtMs >= (this.isHeld ? HELD_CACHE_MS : SETTINGS_CACHE_MS);
-    if (isOld || copiesFound !== this.#copiesFound) {
+    if (nowMs - this.#readAtMs >= (this.isHeld ? HELD_CACHE_MS : SETTINGS_CACHE_MS)) {
       const { format, holdReason } = await loadFormatAndHold(context.store);
-      this.#copiesFound = copiesFound;
       this.#isOutdated = format < FORMAT;
       this.holdReason = holdReason;
       this.#readAtMs = nowMs;
@@ -48,16 +62,11 @@ export const loadFormat = async (store: Store): Promise<number> => (await loadFo
 /** With the fields of a store's status. */
 export const loadFormatAndHold = async (
   store: Store,
-): Promise<{
-  readonly format: number;
-  readonly isHeld?: true;
-  readonly holdReason?: HoldReason;
-  readonly home?: string;
-}> => {
+  homeHold?: HomeHold,
+): Promise<{ readonly format: number; readonly isHeld?: true; readonly holdReason?: HoldReason }> => {
   const item = await store.read(formatKey);
-  const holdReason = readHoldReason(item);
-  const home = readHome(item)?.id;
-  return { format: known(readFormat(item)), ...(holdReason && { isHeld: true, holdReason }), ...(home && { home }) };
+  const holdReason = homeHold ?? readHoldReason(item);
+  return { format: known(readFormat(item)), ...(holdReason && { isHeld: true, holdReason }) };
 };
 
 /** A held store deletes no expired record, because `cairn reconcile` repeats transactions at the times when it was valid. */

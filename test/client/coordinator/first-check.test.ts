@@ -90,16 +90,16 @@ describe("when the store is replaced", () => {
     return { ...shop, db, queue, sell, arrived, changes };
   }
 
-  it.each(["a recovery", "a missing queue"])("%s shows it, and the outbox waits for adopt()", async (by) => {
+  it.each(["a recovery", "a missing queue"])("%s shows it, and the outbox waits for a resume", async (by) => {
     const { db, queue, sell, arrived, changes } = await replace({ outbox: true });
     if (by === "a recovery") await db.recover();
     await sell("new");
     await expect.poll(changes).toHaveLength(1);
     await queue.declare();
-    await expect(db.flush()).rejects.toThrow("call adopt()");
+    await expect(db.flush()).rejects.toThrow("cairn database resume");
     expect(await arrived()).toEqual([]);
 
-    await db.adopt();
+    await db.takeAsOwn();
     await db.resolveSetAside("send");
     await db.flush();
     expect([await arrived(), changes().length]).toEqual([["new"], 1]);

@@ -113,7 +113,7 @@ it("each method works after a call has returned", async () => {
   const internal = db as unknown as Record<"poll" | "setAsideRows" | "checkIdentity", () => Promise<unknown>>;
   expect(await db.outbox()).toMatchObject({ waiting: 1 });
   for (const method of ["poll", "setAsideRows", "checkIdentity"] as const) await internal[method]();
-  for (const method of ["flush", "recover", "recoveryHandler", "resume", "adopt"] as const) await db[method]();
+  for (const method of ["flush", "recover", "recoveryHandler", "takeAsOwn"] as const) await db[method]();
   expect(await db.resolveSetAside("send")).toBe(0);
   const handle = vi.fn().mockRejectedValueOnce(new Error("no milk"));
   const options = { ...quick, retryDelaySeconds: 0 };

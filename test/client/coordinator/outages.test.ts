@@ -259,15 +259,15 @@ describe("recovery", () => {
     await expect.poll(bodies).toEqual([1, 1]);
   });
 
-  it.each(["adopt", "resume"] as const)("delivers committed messages after a restore and %s()", async (cure) => {
+  it("delivers committed messages after a restore and a resume", async () => {
     const shop = await newShop();
     await leaveInDoubt(shop, "committed");
     const db = await shop.open();
     await db.recover();
     await shop.admin.query("update cairn_databases set turn = 0");
-    await expect(db.recover()).rejects.toThrow(/adopt\(\).*resume\(\)/);
+    await expect(db.recover()).rejects.toThrow("cairn database resume");
     intercept(aMinuteLater);
-    await (await shop.open())[cure]();
+    await (await shop.open()).takeAsOwn();
     expect(await shop.sentInTwoPhases()).toEqual(["committed"]);
     await db.recover();
     await db.transaction((tx) => shop.sendInTwoPhases(tx, "later"));

@@ -246,18 +246,18 @@ describe("recovery", () => {
     const copy = await other.open();
 
     await expect(copy.recover()).rejects.toThrow("another copy of this database");
-    await expect(copy.transaction((tx) => tx.send("q", 1))).rejects.toThrow("another copy");
-    await copy.adopt();
+    await expect(copy.transaction((tx) => tx.cancelTimer("q", "t"))).rejects.toThrow("another copy");
+    await other.admin.query("delete from cairn_databases");
     await copy.recover();
     await original.recover();
   });
 
-  it("adopts a database while its first recovery is running", async () => {
+  it("resumes a database while its first recovery is running", async () => {
     const { db, open, column, sendInTwoPhases, sentInTwoPhases } = await start();
     await db.recover();
     delayCalls(`/sessions/db-${await column("select id from cairn_databases")}`, () => sleep(300));
     const copy = await open({ recoverEverySeconds: 60 });
-    await copy.adopt();
+    await copy.takeAsOwn();
     // Waits for the recovery.
     await copy.stop();
     await copy.transaction((tx) => sendInTwoPhases(tx, "coffee"), unhurried);

@@ -16,7 +16,7 @@ export const coordinator: readonly Bug[] = [
     rule: "An old copy of the database commits nothing, from its start on.",
     file: "client/src/coordinator/identity.ts",
     find: 'if (this.id === "") this.#remember(found)',
-    replace: 'if (this.id === "") this.#remember({ ...found, isCopy: false })',
+    replace: 'if (this.id === "") this.#remember({ ...found, hold: undefined })',
   },
   {
     name: "coordinator-guesses-rollback",

@@ -104,7 +104,7 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     expect(await relay.kill("SIGINT")).toBe(0);
   });
 
-  it("leads an operator through a restore, a copy, and the rows that they set aside", async () => {
+  it("leads an operator through a restore, and the rows that it sets aside", async () => {
     const { database, env, cairn, insert, arrived } = await shop();
     expect(await cairn("status")).toMatchObject({ code: 1, err: expect.stringContaining("cairn relay --print-sql") });
     const first = startRelay(env);
@@ -116,13 +116,13 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     for (const body of ["a", "b", "c"]) await insert(body);
 
     const relay = startRelay(env);
-    await untilSaid(relay, /another copy .* run `cairn relay adopt`.* run `cairn relay resume`/);
-    const stopped = expect.stringMatching(/another copy .* run `cairn relay resume`/);
+    await untilSaid(relay, /another copy .* run `cairn database resume .* run `cairn database adopt /);
+    const stopped = expect.stringMatching(/another copy .* run `cairn database resume /);
     expect(JSON.parse((await cairn("status", "--json")).out)).toMatchObject({ waiting: 3, setAside: 0, stopped });
     expect(await cairn("status")).toMatchObject({ code: 2, out: stopped });
-    expect(await cairn("resume")).toMatchObject({
+    expect(await callCairn(["database", "resume"], env)).toMatchObject({
       code: 2,
-      out: expect.stringMatching(/Set aside: 3.* 2 3 4 +it may have been sent before `cairn relay resume`/s),
+      out: expect.stringMatching(/Set aside: 3.* 2 3 4 +it may have been sent before `cairn database resume`/s),
     });
     expect(await cairn("resolve", "delete", "2", "99")).toMatchObject({
       code: 1,
@@ -132,13 +132,6 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     expect(await cairn("resolve", "send", "--all")).toMatchObject({ code: 0 });
     await insert("d");
     await arrived("0", "b", "c", "d");
-
-    await relay.kill("SIGTERM");
-    const before = await database.query("select id from cairn_databases");
-    expect(await runCairn(["relay", "--database", env.DATABASE_URL, "adopt", "--url", env.CAIRN_URL])).toMatchObject({
-      code: 0,
-    });
-    expect(await database.query("select id from cairn_databases")).not.toEqual(before);
   });
 
   it("has a status that names another store's outbox, and needs no answer from Cairn", async () => {
@@ -154,7 +147,7 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
 
     expect(await statusAt(other.baseUrl)).toMatchObject({
       code: 2,
-      out: expect.stringMatching(/No row is handed over, because the outbox belongs to .* run `cairn relay adopt`/),
+      out: expect.stringMatching(/No row is handed over, because the outbox belongs to .* run `cairn database resume /),
     });
     expect(await statusAt(service.baseUrl)).toMatchObject({ code: 0, out: "Waiting: 0. Set aside: 0.\n" });
     const gate = await gateTo(service.baseUrl);

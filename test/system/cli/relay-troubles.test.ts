@@ -120,9 +120,9 @@ it.each([
 });
 
 it.each([
-  ["belongs to the Cairn store", "update cairn_outbox_lock set store_id = 'other'", "adopt"],
-  ["another copy", "update cairn_databases set turn = 0", "resume"],
-])("`cairn queues` shows a relay that refuses its database: %s", async (reason, change, cure) => {
+  ["belongs to the Cairn store", "update cairn_outbox_lock set store_id = 'other'"],
+  ["another copy", "update cairn_databases set turn = 0"],
+])("`cairn queues` shows a relay that refuses its database: %s", async (reason, change) => {
   const [database, { url }] = [await newPostgres(), await emptyService()];
   const env = { DATABASE_URL: database.url, CAIRN_URL: url };
   const relay = startRelay(env, "--recover-seconds", "1");
@@ -131,7 +131,7 @@ it.each([
   await database.query(change);
   await untilSaid(relay, reason);
   await expectShown(url, `A relay refuses database "${nameOf(database.url)}"`);
-  expect(await callCairn(["relay", cure], env)).toMatchObject({ code: 0 });
+  expect(await callCairn(["database", "resume"], env)).toMatchObject({ code: 0 });
   await expectOver(url);
 });
 

@@ -1,9 +1,11 @@
 // tags: slow
 /** `cairn start --relay`. `start-relay-kills.test.ts` has the kills. */
+
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { bearer, tokenFileWith, tokenOf } from "../../support/token-file.ts";
+import { callCairn } from "./cairn.ts";
 import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
 import { insert, kinds, newDataDir, type Relaying, startRelaying } from "./relaying-service.ts";
 
@@ -196,11 +198,11 @@ describe.each(kinds)("on %s", (kind) => {
     await insert(database, ["2"]);
 
     const second = await startRelaying([database.url]);
-    await second.said(/cannot use .* another Cairn store .* former jobs, run `cairn relay adopt`\./);
+    await second.said(/cannot use .* another Cairn store .* former jobs, run `cairn database resume /);
     expect([await gauges(second), await second.bodies()]).toEqual([{ [nameOf(database.url)]: 0 }, []]);
-    for (const args of [["adopt"], ["resolve", "send", "--all"]]) {
-      await startRelay({ DATABASE_URL: database.url, CAIRN_URL: second.baseUrl }, ...args).ended;
-    }
+    const env = { DATABASE_URL: database.url, CAIRN_URL: second.baseUrl };
+    await callCairn(["database", "resume"], env);
+    await startRelay(env, "resolve", "send", "--all").ended;
     await second.arrived("2");
     await second.said("can use");
   });

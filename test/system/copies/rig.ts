@@ -5,7 +5,7 @@ import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import pg from "pg";
-import { expect, onTestFinished } from "vitest";
+import { expect, onTestFinished, vi } from "vitest";
 import { type OpenOptions, openCairn } from "../../../local/index.ts";
 import { freePort } from "../../support/servers/free-port.ts";
 import { newFolder, runGuarded } from "../../support/servers/postgres.ts";
@@ -18,7 +18,28 @@ const asServer = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 export const BIN: string =
   process.env.POSTGRES_BIN || dirname(realpathSync((await run("sh", ["-c", "command -v initdb"])).stdout.trim()));
 
-export const BOTH_COMMANDS = /`cairn database resume --database URL`.*`cairn database adopt --database URL`/s;
+export const BOTH_COMMANDS =
+  /`cairn database resume --database URL`.*`cairn database adopt --delete-jobs --database URL`/s;
+
+/** Gives this name, or none, to all that starts from now on. Under Vitest, the name would be `test`. */
+export function runAs(name: string | undefined): void {
+  vi.stubEnv("NODE_ENV", "production");
+  vi.stubEnv("CAIRN_ENVIRONMENT", name);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+export interface Kind {
+  readonly name: "production" | undefined;
+  /** That of its staging system. */
+  readonly other: "staging" | undefined;
+  readonly waiting: readonly string[];
+}
+
+/** Productions with and without a name, each with an empty and with a busy queue. */
+export const KINDS: readonly Kind[] = [[], ["for Ann"]].flatMap((waiting) => [
+  { name: undefined, other: undefined, waiting },
+  { name: "production", other: "staging", waiting },
+]);
 
 export const at = (url: string, change: Partial<Pick<URL, "hostname" | "port" | "pathname">>): string =>
   Object.assign(new URL(url), change).href;
@@ -49,7 +70,19 @@ export async function newMachine() {
     async start(data: string, { bin = BIN, port = 0 } = {}) {
       port ||= await freePort();
       const guard = '"$@" </dev/null & exec 2>&-; read -r _; kill -INT $!; wait';
-      const command = [join(bin, "postgres"), "-D", data, "-p", `${port}`, "-h", "127.0.0.1,127.0.0.2", "-k", ""];
+      const command = [
+        join(bin, "postgres"),
+        "-D",
+        data,
+        "-p",
+        `${port}`,
+        "-h",
+        "127.0.0.1,127.0.0.2",
+        "-k",
+        "",
+        "-c",
+        "wal_level=logical",
+      ];
       const stop = await runGuarded("PostgreSQL", folder, [guard, "guard", ...command], /ready to accept/);
       stops.push(stop);
       return { port, url: `postgres://postgres@127.0.0.1:${port}/postgres`, stop };
@@ -88,10 +121,10 @@ export async function openShop(url: string, options: OpenOptions = {}) {
   };
 }
 
-/** Runs the shop until Cairn has this mail. */
-export async function leaveMail(url: string, body: string, options: OpenOptions = {}): Promise<void> {
+/** Runs the shop until Cairn has these mails. */
+export async function leaveMails(url: string, bodies: readonly string[], options: OpenOptions = {}): Promise<void> {
   const shop = await openShop(url, options);
-  await shop.send(body);
+  for (const body of bodies) await shop.send(body);
   await shop.db.flush();
   await shop.db.recover();
   await shop.stop();
@@ -106,7 +139,7 @@ export async function expectWork(url: string, waiting: readonly string[], option
   await expect.poll(() => shop.mailed.toSorted()).toEqual([...waiting, "new"].sort());
   await expect.poll(shop.waiting).toEqual([]);
   await shop.stop();
-  expect(shop.said.join("\n")).not.toMatch(/copy/);
+  expect(shop.said.join("\n")).not.toMatch(/copy|held/);
 }
 
 /** Runs the shop, whose sends must commit, and stay in the outbox. */
@@ -117,7 +150,7 @@ export async function expectHeld(url: string, options: OpenOptions = {}): Promis
   await shop.send("from the copy");
   await expect(shop.db.flush()).rejects.toThrow(BOTH_COMMANDS);
   await expect(shop.mails.send("plain")).rejects.toThrow(BOTH_COMMANDS);
-  await expect.poll(() => shop.said.join("\n")).toMatch(/CairnError.*is a copy/);
+  await expect.poll(() => shop.said.join("\n")).toMatch(/CairnError.*cairn database resume/);
   expect((await shop.db.outbox()).waiting).toBeGreaterThan(0);
   expect([shop.mailed, await shop.waiting()]).toEqual([[], before]);
   await shop.stop();
@@ -125,3 +158,7 @@ export async function expectHeld(url: string, options: OpenOptions = {}): Promis
 
 export const say = (verb: "resume" | "adopt", url: string, ...more: readonly string[]) =>
   callCairn(["database", verb, "--database", url, ...more]);
+
+export const adopt = (url: string, ...more: readonly string[]) => say("adopt", url, "--delete-jobs", ...more);
+
+export const SUCCESS = { code: 0, err: "" };

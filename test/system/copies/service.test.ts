@@ -1,7 +1,7 @@
 // tags: nightly
 /** A copy of an application's database meets the service of its original. */
 import mysql from "mysql2/promise";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withMysql } from "../../../client/src/mysql.ts";
 import { startCairn } from "../../../local/index.ts";
@@ -10,11 +10,27 @@ import { callCairn } from "../cli/cairn.ts";
 import { startRelay, untilSaid } from "../cli/relay.ts";
 import { startRelaying } from "../cli/relaying-service.ts";
 import { sqlAt, useDatabase } from "../postgres/rig.ts";
-import { at, BOTH_COMMANDS, dumpInto, expectHeld, expectWork, leaveMail, newMachine, openShop, say } from "./rig.ts";
+import {
+  adopt,
+  at,
+  BOTH_COMMANDS,
+  dumpInto,
+  expectHeld,
+  expectWork,
+  KINDS,
+  leaveMails,
+  openShop,
+  runAs,
+  SUCCESS,
+  say,
+} from "./rig.ts";
 
 const server = await useDatabase();
 
+beforeEach(() => runAs(undefined));
+
 let services = 0;
+let databases = 0;
 
 /** Its store lasts, as that of production does. */
 async function newService(): Promise<string> {
@@ -23,17 +39,22 @@ async function newService(): Promise<string> {
   return service.url;
 }
 
-async function newDatabase(name: string): Promise<string> {
+async function newDatabase(name = `shop${++databases}`): Promise<string> {
   await server.sql(`create database ${name}`);
   return at(server.url, { pathname: name });
 }
 
-describe("PostgreSQL", () => {
+describe.each(KINDS)("PostgreSQL, with the name $name and the jobs $waiting", ({ name, other, waiting }) => {
+  beforeEach(() => runAs(name));
+
   it("a preview takes no job of production, and sends it none, before and after `adopt`", async () => {
-    const [production, preview, service] = [await newDatabase("a"), await newDatabase("b"), await newService()];
-    await leaveMail(production, "for Ann", { service });
+    const [production, preview, service] = [await newDatabase(), await newDatabase(), await newService()];
+    await leaveMails(production, waiting, { service });
     await dumpInto(production, preview);
+    runAs(other);
+    const own = await newService();
     await expectHeld(preview, { service });
+    await expectHeld(preview, { service: own });
     const shop = await openShop(preview, { service, retryForMs: 0 });
     await expect(
       shop.mails.declare({ push: { target: { url: "http://127.0.0.1:1/hook", secret: "shop" } } }),
@@ -44,31 +65,41 @@ describe("PostgreSQL", () => {
       out: expect.stringMatching(BOTH_COMMANDS),
     });
 
-    expect((await say("adopt", production)).code).toBe(1);
-    expect(await say("adopt", preview)).toMatchObject({ code: 0, err: "" });
-    await expectWork(preview, [], { service: await newService() });
-    await expectHeld(preview, { service });
-    await expectWork(production, ["for Ann"], { service });
+    expect((await adopt(production)).code).toBe(1);
+    for (const _ of ["once", "again"]) expect(await adopt(preview)).toMatchObject(SUCCESS);
+    await expectWork(preview, [], { service: own });
+    const stray = await openShop(preview, { service, retryForMs: 0 });
+    await expect(stray.mails.send("plain")).rejects.toThrow("Give it a service of its own");
+    await stray.stop();
+    runAs(name);
+    await expectWork(production, waiting, { service });
   });
 
-  it("a copy of the disk is held, and after `resume` it is the original", async () => {
-    const [machine, service] = [await newMachine(), await newService()];
-    await machine.create("old");
-    const old = await machine.start("old");
-    await leaveMail(old.url, "for Ann", { service });
-    await old.stop();
-    await machine.exec("cp", "-R", "old", "new");
-    const { url } = await machine.start("new");
-    await expectHeld(url, { service });
+  it("is held behind its store, and by another store, until `resume`, which otherwise sets nothing aside", async () => {
+    const [url, first, second] = [await newDatabase(), await newService(), await newService()];
+    await leaveMails(url, waiting, { service: first });
+    await sqlAt(url, "update cairn.cairn_databases set turn = 0");
+    const expectCure = async (service: string, reason: RegExp, left: readonly string[]) => {
+      const shop = await openShop(url, { service });
+      await shop.send("held");
+      await expect(shop.db.flush()).rejects.toThrow(reason);
+      await shop.stop();
+      expect((await say("resume", url, "--url", service)).out).toContain("Waiting: 0. Set aside: 1.");
+      await callCairn(["relay", "resolve", "send", "--all", "--database", url, "--url", service]);
+      await sqlAt(url, `insert into cairn.cairn_outbox (queue, body) values ('mails', '"later"')`);
+      expect((await say("resume", url, "--url", service)).out).toContain("Set aside: 0.");
+      await expectWork(url, [...left, "held", "later"], { service });
+    };
 
-    expect((await say("resume", url, "--url", service)).out).toContain("Waiting: 0. Set aside: 1.");
-    await callCairn(["relay", "resolve", "send", "--all", "--database", url, "--url", service]);
-    await expectWork(url, ["for Ann", "from the copy"], { service });
+    await expectCure(first, /gone back in time.*cairn database resume/, waiting);
+    await expectCure(second, /another Cairn store.*cairn database resume/, []);
   });
+});
 
-  it("the copies of a test's template share a temporary service without a command", async () => {
-    const { url: service, stop } = await startCairn({ log() {} });
-    onTestFinished(stop);
+describe("PostgreSQL", () => {
+  it("the clones of a test's template share a service without a command", async () => {
+    vi.stubEnv("NODE_ENV", "test");
+    const service = await newService();
     await expectWork(await newDatabase("pattern"), [], { service });
     for (const name of ["first", "second"]) {
       await server.sql(`create database ${name} template pattern`);
@@ -77,7 +108,7 @@ describe("PostgreSQL", () => {
   });
 
   it("a relay hands over no row of a copy", async () => {
-    const [production, copy] = [await newDatabase("c"), await newDatabase("d")];
+    const [production, copy] = [await newDatabase(), await newDatabase()];
     const insert = (body: number) => `insert into cairn.cairn_outbox (queue, body) values ('orders', '${body}')`;
     const service = await startRelaying([production]);
     await service.said("Cairn relays from");
@@ -125,7 +156,7 @@ describe.each(["mariadb", "mysql"] as const)("%s", (flavour) => {
     };
   };
 
-  it("holds a dump under another name or on another server, but not the original after a restart", async () => {
+  it("holds a dump under another name or on another server, but not the original after a restart, nor a move with a name", async () => {
     const [first, second, service] = await Promise.all([startMysql(flavour), startMysql(flavour), newService()]);
     for (const { stop } of [first, second]) onTestFinished(stop);
     const production = await open(first.url, service);
@@ -140,7 +171,7 @@ describe.each(["mariadb", "mysql"] as const)("%s", (flavour) => {
       await expect(copy.mails.send("plain")).rejects.toThrow(BOTH_COMMANDS);
       await copy.stop();
     }
-    expect(await say("adopt", staging)).toMatchObject({ code: 0, err: "" });
+    for (const _ of ["once", "again"]) expect(await adopt(staging)).toMatchObject(SUCCESS);
     const adopted = await open(staging, await newService());
     await adopted.send("own");
     expect(await adopted.waiting()).toEqual(["own"]);
@@ -148,7 +179,7 @@ describe.each(["mariadb", "mysql"] as const)("%s", (flavour) => {
 
     await first.restart();
     await connect(first.url).query("optimize table cairn_databases");
-    expect((await say("adopt", first.url)).code).toBe(1);
+    expect((await adopt(first.url)).code).toBe(1);
     const restarted = await open(first.url, service);
     await restarted.send("after the restart");
     await restarted.stop();
@@ -158,5 +189,20 @@ describe.each(["mariadb", "mysql"] as const)("%s", (flavour) => {
     const moved = await open(second.url, service);
     await moved.send("after the move");
     expect(await moved.waiting()).toEqual(["for Ann", "after the restart", "after the move"]);
+    await moved.stop();
+
+    runAs("production");
+    expect(await say("resume", second.url, "--url", service)).toMatchObject(SUCCESS);
+    await connect(first.url).query("create database green");
+    const green = at(first.url, { pathname: "green" });
+    await dump(second.url, green);
+    runAs("staging");
+    const stray = await open(second.url, service);
+    await expect(stray.mails.send("plain")).rejects.toThrow('the environment "production", not to "staging"');
+    await stray.stop();
+    runAs("production");
+    const named = await open(green, service);
+    await named.send("with a name");
+    expect(await named.waiting()).toContain("with a name");
   });
 });

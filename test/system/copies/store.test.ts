@@ -1,14 +1,29 @@
 // tags: slow
 /** A database that has the store is copied. */
-import { expect, it, onTestFinished, vi } from "vitest";
-import { Cairn } from "../../../client/src/index.ts";
+import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { startCairn } from "../../../local/index.ts";
+import { watchWarnings } from "../../client/support/watch-warnings.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { callCairn, runCairn } from "../cli/cairn.ts";
 import { sqlAt, useDatabase } from "../postgres/rig.ts";
-import { at, BOTH_COMMANDS, dumpInto, expectHeld, expectWork, leaveMail, newMachine, openShop, say } from "./rig.ts";
+import {
+  adopt,
+  at,
+  BOTH_COMMANDS,
+  dumpInto,
+  expectHeld,
+  expectWork,
+  KINDS,
+  leaveMails,
+  openShop,
+  runAs,
+  SUCCESS,
+  say,
+} from "./rig.ts";
 
 const server = await useDatabase();
+
+beforeEach(() => runAs(undefined));
 
 let databases = 0;
 async function newDatabase(template?: string): Promise<string> {
@@ -17,37 +32,121 @@ async function newDatabase(template?: string): Promise<string> {
   return at(server.url, { pathname: name });
 }
 
-async function newProduction(): Promise<string> {
+async function newProduction(waiting: readonly string[] = ["for Ann"]): Promise<string> {
   const url = await newDatabase();
-  await leaveMail(url, "for Ann");
+  await leaveMails(url, waiting);
   return url;
 }
 
-it("holds a copy by template until `adopt` has emptied it, and leaves the original alone", async () => {
-  const production = await newProduction();
-  const staging = await newDatabase(production);
-  await expectHeld(staging);
+const refusal = (text: string) => ({ code: 1, err: expect.stringContaining(text) });
 
-  expect(await say("adopt", production)).toMatchObject({ code: 1, err: expect.stringContaining("looks like no copy") });
-  expect(await say("adopt", staging)).toMatchObject({ code: 0, err: "" });
-  await expectWork(staging, []);
-  await expectWork(production, ["for Ann"]);
+describe.each(KINDS)("with the name $name and the jobs $waiting", ({ name, other, waiting }) => {
+  beforeEach(() => runAs(name));
+  const itOnceInGate = name === undefined && waiting.length === 0 ? it : itInRelease;
+
+  itOnceInGate("holds a copy until `adopt` has emptied it, which is safe to repeat", async () => {
+    const production = await newProduction(waiting);
+    const staging = await newDatabase(production);
+    runAs(other);
+    await expectHeld(staging);
+
+    expect(await adopt(production)).toMatchObject(refusal("nothing was deleted"));
+    expect(await say("adopt", staging)).toMatchObject(refusal("and 1 job in its outbox, and all queues"));
+    expect(await sqlAt(staging, "select from cairn.cairn_outbox")).toHaveLength(1);
+    expect(await adopt(staging)).toMatchObject(SUCCESS);
+    await leaveMails(staging, ["own"]);
+    expect(await adopt(staging)).toMatchObject({ ...SUCCESS, out: expect.stringContaining("nothing was deleted") });
+    await expectWork(staging, ["own"]);
+    runAs(name);
+    await expectWork(production, waiting);
+  });
+
+  itInRelease("runs a dump at once if it has a name, and otherwise after `resume`", async () => {
+    const [restored, warnings] = [await newDatabase(), watchWarnings()];
+    await dumpInto(await newProduction(waiting), restored);
+    if (name === undefined) {
+      await expectHeld(restored);
+      for (const _ of ["once", "again"]) expect(await say("resume", restored)).toMatchObject(SUCCESS);
+    } else expect(await adopt(restored)).toMatchObject(refusal("looks like the original"));
+
+    await expectWork(restored, name ? waiting : [...waiting, "from the copy"]);
+    expect(warnings.join().includes("has moved")).toBe(name !== undefined);
+  });
+
+  itInRelease("holds staging's program at production's URL if both have a name, and never production", async () => {
+    const production = await newProduction(waiting);
+    runAs(other);
+    if (name === undefined) return expectWork(production, waiting);
+    await expectHeld(production);
+    expect(await callCairn(["queues", "--database", production])).toMatchObject({
+      code: 2,
+      out: expect.stringContaining("belongs to another environment"),
+    });
+    expect(await adopt(production)).toMatchObject(refusal('belongs to the environment "production"'));
+    runAs(name);
+    await expectWork(production, [...waiting, "from the copy"]);
+  });
+
+  itInRelease("starts empty after all tables were truncated under a running program", async () => {
+    const production = await newProduction(waiting);
+    const shop = await openShop(production);
+    const [{ names } = {}] = await sqlAt(
+      production,
+      "select string_agg(schemaname || '.' || tablename, ',') as names from pg_tables where schemaname like 'cairn%'",
+    );
+    // It can deadlock with the program's background work.
+    await vi.waitFor(() => sqlAt(production, `truncate ${names} restart identity`), 20_000);
+    await shop.db.recover();
+    await shop.stop();
+    await expectWork(production, []);
+  });
 });
 
-it("lets a copy without work run, although it has a cron timer and a history", async () => {
-  const template = await newDatabase();
-  await expectWork(template, []);
-  const shop = await openShop(template);
-  await shop.mails.schedule("daily", "report", { cron: "0 0 1 1 *" });
-  await shop.stop();
-  const copy = await newDatabase(template);
-  await Promise.all([leaveMail(copy, "a"), leaveMail(copy, "b")]);
-  await expectWork(copy, ["a", "b"]);
+it.each([[[]], [["seed"]]])(
+  "runs the clone of a test's template with the jobs %j, but only in a test",
+  async (seeds) => {
+    vi.stubEnv("NODE_ENV", "test");
+    const template = await newProduction(seeds);
+    await expectWork(await newDatabase(template), seeds);
+    runAs(undefined);
+    await expectHeld(await newDatabase(template));
+  },
+);
+
+itInRelease("warns of a database without a name until `resume` gives it one", async () => {
+  const [production, warnings] = [await newProduction(), watchWarnings()];
+  runAs("production");
+  await leaveMails(production, []);
+  expect(warnings).toEqual([expect.stringContaining("has no name")]);
+  await expectHeld(await newDatabase(production));
+
+  expect(await say("resume", production)).toMatchObject({ ...SUCCESS, out: expect.stringContaining('"production"') });
+  await expectWork(await newDatabase(production), ["for Ann"]);
+});
+
+it.each([
+  ["CAIRN_IS_ORIGINAL", "1", "CAIRN_IS_ORIGINAL has been removed: set CAIRN_ENVIRONMENT"],
+  ["CAIRN_ENVIRONMENT", "my shop", "CAIRN_ENVIRONMENT must be"],
+])("refuses %s=%s at the start", async (variable, value, text) => {
+  const url = await newDatabase();
+  vi.stubEnv(variable, value);
+  await expect(openShop(url)).rejects.toThrow(text);
+  await expect(startCairn({ database: url })).rejects.toThrow(text);
+  expect(await say("resume", url)).toMatchObject(refusal(text));
+});
+
+itInRelease("says what replaces the methods and commands of 0.11.0", async () => {
+  const { db } = await openShop(await newDatabase());
+  for (const verb of ["adopt", "resume"] as const) {
+    await expect(db[verb]()).rejects.toThrow(BOTH_COMMANDS);
+    expect(await callCairn(["relay", verb, "--database", server.url])).toMatchObject(refusal("cairn database resume"));
+  }
 });
 
 itInRelease(
   "reconciles a store that was restored with an application's rows, but not from their former database",
   async () => {
+    runAs("production");
     const [production, restored] = [await newProduction(), await newDatabase()];
     await dumpInto(production, restored);
     await expectWork(production, ["for Ann"]);
@@ -63,76 +162,38 @@ itInRelease(
       out: expect.stringMatching(/^note .* has the store, and must be/m),
     });
     await expectWork(restored, ["for Ann"]);
+    runAs("staging");
+    expect((await callCairn(["queues", "--database", restored])).out).toContain("another environment");
   },
 );
 
-itInRelease("holds a dump, says so everywhere, and goes on without a restart after `resume`", async () => {
-  const restored = await newDatabase();
-  await dumpInto(await newProduction(), restored);
-  expect(await callCairn(["queues", "--database", restored])).toMatchObject({
-    code: 2,
-    out: expect.stringMatching(BOTH_COMMANDS),
-  });
-  const log: string[] = [];
-  const service = await startCairn({ database: restored, log: (line) => void log.push(line) });
-  onTestFinished(service.stop);
-  expect(log).toContainEqual(expect.stringMatching(BOTH_COMMANDS));
-  expect(await (await fetch(`${service.url}/metrics`)).text()).toMatch(/^cairn_store_held 1$/m);
-  await expectHeld(restored, { service: service.url });
-  const shop = await openShop(restored);
-  shop.work();
-  await shop.send("while held");
-
-  expect(await say("resume", restored)).toMatchObject({ code: 0, err: "" });
-  await expect.poll(() => shop.mailed.toSorted()).toEqual(["for Ann", "from the copy", "while held"]);
-  expect((await say("adopt", restored)).code).toBe(1);
-});
-
-type Shop = Awaited<ReturnType<typeof openShop>>;
-
-const WORK: Record<string, (shop: Shop) => Promise<unknown>> = {
-  "a delayed job": ({ mails }) => mails.send("later", { delaySeconds: 600 }),
-  "a timer": ({ mails }) => mails.schedule("once", "reminder", { at: new Date(Date.now() + 3_600_000) }),
-  async "a subscription"({ pool }) {
-    const service = await startCairn({ database: pool.options.connectionString, push: { mailer() {} }, log() {} });
-    const mails = new Cairn({ url: service.url }).queue("mails");
-    await mails.declare({ push: { target: { function: "mailer" } } }).finally(service.stop);
-  },
-  "a row in the outbox": ({ pool }) =>
-    pool.query("insert into cairn.cairn_outbox (queue, body) values ('undeclared', '1')"),
-};
-
-for (const [name, leave] of Object.entries(WORK)) {
-  itInRelease(`holds a copy that has only ${name}`, async () => {
-    const production = await newDatabase();
-    const shop = await openShop(production);
-    await leave(shop);
-    await shop.stop();
-    const copy = await openShop(await newDatabase(production));
-    expect(await copy.cairn.connection.call("GET", "/store/status")).toMatchObject({ holdReason: "copy" });
-  });
-}
-
-itInRelease("holds the outbox of a copy if the store's role can't see it", async () => {
-  const production = await newDatabase();
-  await server.sql("create role keeper login");
-  await sqlAt(production, `grant create on database ${new URL(production).pathname.slice(1)} to keeper`);
-  const serve = async (url: string) => {
-    const service = await startCairn({ database: url.replace("postgres@", "keeper@"), log() {} });
+itInRelease(
+  "says everywhere that a dump with only a cron timer is held, and goes on without a restart after `resume`",
+  async () => {
+    const [production, restored] = [await newDatabase(), await newDatabase()];
+    const original = await openShop(production);
+    await original.mails.schedule("digest", "cron", { cron: "0 0 1 1 *" });
+    await original.stop();
+    await dumpInto(production, restored);
+    expect(await callCairn(["queues", "--database", restored])).toMatchObject({
+      code: 2,
+      out: expect.stringMatching(BOTH_COMMANDS),
+    });
+    const log: string[] = [];
+    const service = await startCairn({ database: restored, log: (line) => void log.push(line) });
     onTestFinished(service.stop);
-    return service;
-  };
-  const first = await serve(production);
-  await expectWork(production, [], { service: first.url });
-  await first.stop();
-  await sqlAt(production, `insert into cairn.cairn_outbox (queue, body) values ('mails', '"for Ann"')`);
-  const staging = await newDatabase(production);
-  const { url: service } = await serve(staging);
-  await expectHeld(staging, { service });
+    expect(log).toContainEqual(expect.stringMatching(BOTH_COMMANDS));
+    expect(await (await fetch(`${service.url}/metrics`)).text()).toMatch(/^cairn_store_held 1$/m);
+    const shop = await openShop(restored, { recoverEverySeconds: 1 });
+    shop.work();
+    await shop.send("while held");
+    await expect.poll(() => shop.said.join("\n")).toMatch(/Error: this database has moved or is a copy/);
 
-  expect((await say("adopt", staging)).code).toBe(0);
-  await expectWork(staging, [], { service });
-});
+    expect(await say("resume", restored)).toMatchObject(SUCCESS);
+    await expect.poll(() => shop.mailed).toEqual(["while held"]);
+    expect((await adopt(restored)).code).toBe(1);
+  },
+);
 
 itInRelease("holds a copy that replaces the tables under a running worker", async () => {
   const [production, staging] = [await newProduction(), await newDatabase()];
@@ -151,27 +212,7 @@ itInRelease("holds a copy that replaces the tables under a running worker", asyn
 itInRelease("adopts a dump without the store, whose application can then embed a new one", async () => {
   const staging = await newDatabase();
   await dumpInto(await newProduction(), staging, "--exclude-schema=cairn_service");
-  await expect(openShop(staging)).rejects.toThrow("`cairn database adopt --database URL`");
-  expect((await say("adopt", staging)).code).toBe(0);
+  await expect(openShop(staging)).rejects.toThrow("`cairn database adopt --delete-jobs --database URL`");
+  expect(await adopt(staging)).toMatchObject(SUCCESS);
   await expectWork(staging, []);
-});
-
-itInRelease("holds a copy of the disk, unless production says that it is the original", async () => {
-  const machine = await newMachine();
-  await machine.create("production");
-  const production = await machine.start("production");
-  await leaveMail(production.url, "for Ann");
-  await production.stop();
-  for (const copy of ["staging", "standby"]) await machine.exec("cp", "-R", "production", copy);
-  const [staging, standby] = [await machine.start("staging"), await machine.start("standby")];
-  await expectHeld(staging.url);
-  expect((await say("adopt", staging.url)).code).toBe(0);
-  await expectWork(staging.url, []);
-
-  await expectHeld(standby.url);
-  vi.stubEnv("CAIRN_IS_ORIGINAL", "yes");
-  await expect(openShop(standby.url)).rejects.toThrow("CAIRN_IS_ORIGINAL must be 0 or 1");
-  vi.stubEnv("CAIRN_IS_ORIGINAL", "1");
-  expect((await say("adopt", standby.url, "--force")).code).toBe(1);
-  await expectWork(standby.url, ["for Ann", "from the copy"]);
 });

@@ -89,7 +89,9 @@ it("the command of postgresql.md lets a database without its store start again",
   await postgres.pool.query("drop schema cairn_service cascade");
   await expect(openCairn(postgres.pool)).rejects.toThrow("another Cairn store");
 
-  expect(await callCairn(["database", "adopt", "--force", "--database", postgres.url])).toMatchObject({ code: 0 });
+  expect(await callCairn(["database", "adopt", "--delete-jobs", "--force", "--database", postgres.url])).toMatchObject({
+    code: 0,
+  });
   await (await openCairn(postgres.pool)).cairn.stop();
   const { rows } = await postgres.pool.query(String(blocks(page("docs/operations/retention.md"))[0]?.lines.join(" ")));
   expect(rows).toContainEqual(expect.objectContaining({ relname: "records" }));

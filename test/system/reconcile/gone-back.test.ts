@@ -149,7 +149,7 @@ app.queue("orders", str).handler()(lambda job, tx: db.write(tx, job.body))`,
   expect([await paid(), await isHeld(site)]).toEqual(["1,2", false]);
 });
 
-it.each<Database>(["postgres", "mysql"])("%s refuses a further store until it adopts that", async (database) => {
+it.each<Database>(["postgres", "mysql"])("%s refuses a further store until it is resumed", async (database) => {
   const { site, db } = await begin("sqlite", database);
   const change = () => db.transaction((tx) => tx.cancelTimer("orders", "none"));
   await site.lose();
@@ -157,12 +157,12 @@ it.each<Database>(["postgres", "mysql"])("%s refuses a further store until it ad
   await site.cairn.queue("orders").declare();
   await expect(db.recover()).rejects.toThrow("has committed with another Cairn store");
   await expect(change()).rejects.toThrow("has committed with another Cairn store");
-  await db.adopt();
+  await db.takeAsOwn();
   await change();
   expect(await isHeld(site)).toBe(false);
 });
 
-it("the temporary store of a test needs no adopt", async () => {
+it("the temporary store of a test needs no command", async () => {
   const { app } = await begin("sqlite", "postgres");
   await using service = await startCairn();
   const cairn = new Cairn({ url: service.url });

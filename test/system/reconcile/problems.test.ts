@@ -449,29 +449,34 @@ it("names a store that was used between the loss and the restore, and takes its 
   await site.lose();
   await site.start();
   await site.cairn.queue("jobs").declare();
-  await app.db.adopt();
+  await app.db.takeAsOwn();
   await send("c");
   const { storeId } = await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status");
   await site.restore(backup);
   await refuses(`add --lost ${storeId}`);
-  expect(await site.succeeds(...site.reconciling("--lost", storeId))).toContain("run `cairn relay adopt`");
+  expect(await site.succeeds(...site.reconciling("--lost", storeId))).toContain("run `cairn database resume`");
   expect(await jobs()).toBe("a b c");
 });
 
 it.each(["the same store", "an empty store"])(
-  "reads the commits under an id that an adopt on %s has replaced",
+  "reads the commits under an id for %s that has been replaced",
   async (where) => {
     const { site, app, backup, send, jobs, refuses } = await begin();
     const lost: string[] = [];
+    const storeId = async () => (await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status")).storeId;
     if (where === "an empty store") {
       await site.lose();
       await site.start();
       await site.cairn.queue("jobs").declare();
-      lost.push("--lost", (await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status")).storeId);
+      lost.push("--lost", await storeId());
     }
-    await app.db.adopt();
+    const replaceId = async () => {
+      await app.query(`delete from cairn_databases where store_id = '${await storeId()}'`);
+      await app.db.takeAsOwn();
+    };
+    await replaceId();
     await send("c");
-    await app.db.adopt();
+    await replaceId();
     await site.restore(backup);
     // In the first case, the store can't tell whether its database has adopted it, or a copy.
     await refuses(lost.length > 0 ? "has commits from before an adopt" : "no --from names it");

@@ -493,7 +493,7 @@ const copies: readonly Scene[] = ["starts on", "finds itself on"].map((when) => 
     await sleep(3_000);
     expect(startsOf(worker)).not.toContain("a 1");
     if (running === undefined) expect(worker.output()).not.toContain("started");
-    await relay.resume();
+    await relay.takeAsOwn();
     if (running === undefined) return expectCommitted("a 1");
     await until(counts).toEqual({});
     expect((await rows()).sort()).toEqual([...backlog, "a 1"].sort());

@@ -5,10 +5,11 @@ import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import pg from "pg";
 import { onTestFinished } from "vitest";
+import { homeAt } from "../../../client/src/coordinator/home.ts";
 import { runService, type Storage } from "../../../local/service.ts";
 import { importTables } from "../../../local/storage/engine-files.ts";
 import { connect } from "../../../local/storage/postgres/connect.ts";
-import { StoreHome } from "../../../local/storage/postgres/home.ts";
+import { locateStore } from "../../../local/storage/postgres/home.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { onDynamodb } from "../../../shared/runtime/aws.ts";
@@ -106,8 +107,8 @@ async function copyToPostgres(release: Release, { url }: PostgresUnderTest, fold
   const place = { url, setting: "the copy's URL", table: "cairn" };
   // As `cairn database resume` does. Only stores from 0.11.0 on have a home.
   await connect(place, async (connected) => {
-    const home = new StoreHome(tableIn(connected.database), connected, () => {}, true);
-    if (await home.looksLikeCopy()) await home.settleHere();
+    const located = await locateStore(tableIn(connected.database), connected);
+    if (located?.isNoted) await located.note(homeAt(located.place));
     await connected.database.close();
   });
   const open = () => openPostgres(place, () => {}, facts.clock);

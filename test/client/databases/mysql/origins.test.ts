@@ -130,7 +130,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 1 });
   });
 
-  it("refuses adopt() and resume() of a client that started before the outbox had an owner", async () => {
+  it("refuses a resume of a client that started before the outbox had an owner", async () => {
     const [production, staging] = [await newShop(ours, mysql), await newShop(theirs, mysql)];
     const schema = `${production.name}_cairn`;
     const [early, db] = [await staging.open({ schema }), await production.open({ schema })];
@@ -138,13 +138,13 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     await db.flush();
     await early.transaction((tx) => tx.send(production.name, "stray"));
 
-    for (const call of [() => early.adopt(), () => early.resume(), () => early.recover()])
+    for (const call of [() => early.takeAsOwn(), () => early.recover()])
       await expect(call()).rejects.toThrow("give it tables of its own");
     await db.transaction((tx) => tx.send(production.queue, "second"));
     expect(await production.both(db)).toEqual([[], ["first", "second"]]);
   });
 
-  it("refuses an adopt() during which the owner's database registers", async () => {
+  it("refuses a resume during which the owner's database registers", async () => {
     const { production, staging, schema, db } = await setUp();
     await production.admin.query(`delete from ${schema}.cairn_origins`);
     let looks = Number.POSITIVE_INFINITY;
@@ -155,7 +155,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     const late = await staging.open({ schema }, asMysql(pool));
     looks = 2;
 
-    await expect(late.adopt()).rejects.toThrow("give it tables of its own");
+    await expect(late.takeAsOwn()).rejects.toThrow("give it tables of its own");
   });
 
   it("serves several databases of one service with the same statements, and warns of one that is not registered", async () => {
@@ -190,7 +190,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     await expect(production.open({ schema }, undefined, staging.cairn)).rejects.toThrow(second.name);
     await production.admin.query(`delete from ${schema}.cairn_origins where name <> '${second.name}'`);
     const db = await second.open({ schema }, undefined, staging.cairn);
-    await db.adopt();
+    await db.takeAsOwn();
     await production.open({ schema }, undefined, staging.cairn);
     await send(production.admin, 1);
     await send(second.admin, 2);
@@ -261,7 +261,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
       `insert into ${copy}.cairn_outbox (queue, body, origin) select queue, body, origin from ${schema}.cairn_outbox`,
     );
     const adopted = await staging.open({ schema: copy });
-    await adopted.adopt();
+    await adopted.takeAsOwn();
     expect(await adopted.resolveSetAside("send")).toBe(1);
     await adopted.flush();
 
@@ -283,7 +283,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
       `insert into ${schema}.cairn_outbox (queue, body, origin) values ('${queue}', '"old"', '${production.name}')`,
     );
     const moved = await renamed.open({ schema });
-    await moved.adopt();
+    await moved.takeAsOwn();
     await moved.resolveSetAside("send");
     await moved.flush();
     expect(await renamed.bodies(queue)).toEqual(["old"]);

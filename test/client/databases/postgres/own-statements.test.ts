@@ -84,7 +84,7 @@ postgresOnly.describe("row-level security", () => {
     await secure("cairn_databases", reading);
 
     await expect(db.resolveSetAside("send")).rejects.toThrow("changed 0 rows");
-    await expect(db.adopt()).rejects.toThrow("changed 0 rows");
+    await expect(db.takeAsOwn()).rejects.toThrow("changed 0 rows");
   });
 
   it("doesn't make an ORM's committed transaction lose its message", async () => {
@@ -153,13 +153,14 @@ describe("with large tables", () => {
       insert into cairn_outbox (queue, body, set_aside)
       select case when n % 9000 = 1 then '${name}' else 'missing' end, n, case when n % 2 = 0 then 'by hand' end
       from ${series(1, ROWS)}`;
-      const { db, bodies, expectPages } = await start("cairn_outbox", fill);
+      const { db, admin, bodies, expectPages } = await start("cairn_outbox", fill);
       await expect(db.flush({ withinMs: 200_000 })).rejects.toThrow(
         /20000 for queue missing \(ids 2, 4, .*, 20, …\), set aside.*; 19995 for queue missing \(ids 3, /,
       );
       expect(await bodies()).toEqual([1, 9001, 18_001, 27_001, 36_001]);
       expect(await db.outbox()).toMatchObject({ waiting: 19_995, setAside: 20_000 });
-      await db.adopt();
+      await admin.query("update cairn_outbox_lock set store_id = 'former'");
+      await db.takeAsOwn();
 
       expect(await db.resolveSetAside("delete")).toBe(ROWS - 5);
       expectPages();

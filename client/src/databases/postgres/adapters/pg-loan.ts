@@ -23,6 +23,7 @@ import { onSavepointTimeout } from "./pg-savepoints.ts";
 interface Client extends Partial<Pick<EventEmitter, "on" | "listeners">> {
   readonly host?: string;
   readonly port?: number;
+  readonly user?: string;
   readonly processID?: number;
   readonly readyForQuery?: boolean;
   readonly connection?: EventEmitter & { readonly stream?: Socket };
@@ -97,7 +98,7 @@ export class Loan implements TakenConnection {
     const { localAddress, localPort } = this.#client.connection?.stream ?? {};
     this.pid = this.#client.processID;
     this.localAddress = localAddress && `${localAddress} ${localPort}`;
-    this.address = addressOf(this.#client.host, this.#client.port);
+    this.address = addressOf(this.#client.host, this.#client.port, this.#client.user);
     this.wasIdle = this.#client.getTransactionStatus?.() === "I";
     this.#heard.isInTransaction = /[TE]/.test(this.#client.getTransactionStatus?.() ?? "");
     listenTo(this.#client, this.#heard);
