@@ -74,6 +74,7 @@ export function addRelayCommand(program: CairnCommand): void {
     relay
       .command(verb, { hidden: true })
       .allowUnknownOption()
+      .allowExcessArguments()
       .action(() => {
         throw misuse(
           `relay ${verb} has been removed: run \`cairn database resume\`, which also accepts another service`,

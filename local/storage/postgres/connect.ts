@@ -71,7 +71,9 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
     }
     if (layout === undefined && place.beforeCreating !== undefined) {
       const [[found] = []] = await database.read(`SELECT to_regclass($$${database.schema}.store$$)`);
-      place.beforeCreating(Boolean(found));
+      // A service that ran while all tables were truncated has gone on with a store, which lacks only its layout.
+      const records = found ? await database.read(`SELECT 1 FROM ${database.schema}.records LIMIT 1`) : [];
+      if (records.length === 0) place.beforeCreating(Boolean(found));
     }
     return await prepare({ database, shown, hasStore: layout !== undefined, newClient });
   } catch (error) {

@@ -78,7 +78,7 @@ describe.each(KINDS)("with the name $name and the jobs $waiting", ({ name, other
     runAs(other);
     if (name === undefined) return expectWork(production, waiting);
     await expectHeld(production);
-    expect(await callCairn(["queues", "--database", production])).toMatchObject({
+    expect(await runCairn(["queues", "--database", production])).toMatchObject({
       code: 2,
       out: expect.stringContaining("belongs to another environment"),
     });
@@ -163,7 +163,7 @@ itInRelease(
     });
     await expectWork(restored, ["for Ann"]);
     runAs("staging");
-    expect((await callCairn(["queues", "--database", restored])).out).toContain("another environment");
+    expect((await runCairn(["queues", "--database", restored])).out).toContain("another environment");
   },
 );
 
@@ -175,7 +175,7 @@ itInRelease(
     await original.mails.schedule("digest", "cron", { cron: "0 0 1 1 *" });
     await original.stop();
     await dumpInto(production, restored);
-    expect(await callCairn(["queues", "--database", restored])).toMatchObject({
+    expect(await runCairn(["queues", "--database", restored])).toMatchObject({
       code: 2,
       out: expect.stringMatching(BOTH_COMMANDS),
     });
