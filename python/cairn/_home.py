@@ -1,7 +1,7 @@
 """A worker on a copy of production's database must not take production's jobs.
 
-Each row of `cairn_databases` notes its name and where it lives. `client/src/coordinator/home.ts` explains the rule, which is
-the same here. The relay notes the home, and a worker only adds the address by which it reaches the server.
+Each row of `cairn_databases` notes its name and where it lives. `client/src/coordinator/home.ts` explains the rule,
+which is the same here. The relay notes the home, and a worker only adds the address by which it reaches the server.
 """
 
 from __future__ import annotations

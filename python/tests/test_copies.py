@@ -73,9 +73,7 @@ def home_of(db):
 
 
 @on("psycopg", "django", "sqlalchemy on mariadb")
-def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart(
-    stage, service, clock, until_logged
-):
+def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart(stage, service, clock, until_logged):
     def note(home):
         stage.db.query("update cairn_databases set home = %s", json.dumps(home))
         clock.advance(11)
