@@ -108,7 +108,7 @@ it("copies a database for staging", async () => {
     { "=OWNER": `=${postgres.env.PGUSER}`, staging: name },
     { STAGING },
   );
-  expect(await runCairn(["queues", "--json", "--database", STAGING])).toMatchObject({
+  expect(await runCairn(["queues", "--json", "--database", STAGING], { CAIRN_ENVIRONMENT: name })).toMatchObject({
     code: 0,
     out: expect.not.stringContaining("jobs"),
   });
