@@ -17,10 +17,8 @@ export const newestRecords = (table: string, isOfDatabase: string): string =>
      where outcome = 'committed' and jobs is not null and ${isOfDatabase} order by decided_at desc limit 2500) as recent
    group by left(gtrid, 42) order by 2 desc limit ${EVIDENCE_RECORDS}`;
 
-/** The transactions that wait for the read may have all connections of the pool. */
+/** The transactions that wait for the read may have all connections of the pool. After this time, they use what the process remembers. */
 const READ_MS = 500;
-/** While a read takes longer, prepares make do with what the process remembers, at most for so long. */
-const WITHOUT_READ_MS = 10_000;
 
 /** Use it only after its first `read` has succeeded. */
 export class Evidence {
@@ -33,7 +31,7 @@ export class Evidence {
   #commits: readonly { readonly gtrid: string; readonly atMs: number; readonly ownMs: number }[] = [];
   /** By the wall clock, because another may stand still while a function is frozen. */
   #readAtMs = 0;
-  #withoutReadUntilMs = 0;
+  /** The wait for a running read. Later prepares share it, even if its time is up. */
   #reading: Promise<unknown> | undefined;
 
   constructor(store: string, database: string, select: ReadEvidence) {
@@ -47,34 +45,32 @@ export class Evidence {
   }
 
   /** The database's entry in the header. `isRepeated`: a server has just asked for a read. */
-  entry(isRepeated: boolean, isRecovery: boolean): string {
+  entry(isRepeated: boolean): string {
     const nowMs = Date.now();
     const ageOf = (ms: number): number => Math.abs(nowMs - ms);
     const [commit, ...earlier] = this.#commits;
-    const listed = isRepeated ? earlier : undefined;
+    const list = (): string[] => earlier.map((one) => `${one.gtrid.slice(DATABASE_ID_DIGITS)}.${ageOf(one.ownMs)}`);
     return withQuery("", {
       store: this.#store,
       database: this.database,
       epoch: this.epoch,
       // The earlier records are many, so only a server that asks gets them. Without them, the evidence must not pass for fresh.
       readMsAgo: isRepeated || earlier.length === 0 ? ageOf(this.#readAtMs) : nowMs,
-      earlier: listed?.map(({ gtrid, ownMs }) => `${gtrid.slice(DATABASE_ID_DIGITS)}.${ageOf(ownMs)}`).join("_"),
-      ...((isRepeated || (!isRecovery && nowMs < this.#withoutReadUntilMs)) && { final: true }),
+      ...(isRepeated && { earlier: list().join("_"), final: true }),
       ...(commit && { gtrid: commit.gtrid, atMs: commit.atMs, ageMs: ageOf(commit.ownMs) }),
     }).slice("?".length);
   }
 
   /** For a prepare. Never rejects: a failure is left to the next recovery, which meets it, too, and reports it. */
   async renew(): Promise<void> {
-    this.#reading = joinable(this.#reading) ?? this.read().catch(() => {});
-    if (!(await endsWithin(READ_MS, this.#reading))) this.#withoutReadUntilMs = Date.now() + WITHOUT_READ_MS;
+    this.#reading = joinable(this.#reading) ?? endsWithin(READ_MS, this.read());
+    await this.#reading.catch(() => {});
   }
 
   async read(): Promise<void> {
     const startMs = Date.now();
     const rows = await this.#select().finally(() => {
       this.#reading = undefined;
-      this.#withoutReadUntilMs = 0;
     });
     this.#commits = rows.flatMap(({ gtrid, at_ms, now_ms }) => {
       const atMs = Math.max(0, Math.floor(Number(at_ms)));

@@ -71,7 +71,7 @@ describe.each(["postgres", "mysql"])("%s", (kind) => {
       gate.open();
       return outcome;
     };
-    return { cairn, proxy, db, id, start, record, troubled, failOver: () => changes++ };
+    return { cairn, proxy, gate, db, id, start, record, troubled, failOver: () => changes++ };
   }
 
   const change = (db: Db): Promise<unknown> => db.transaction((tx) => tx.cancelTimer("jobs", "none"));
@@ -91,6 +91,19 @@ describe.each(["postgres", "mysql"])("%s", (kind) => {
     failOver();
     expect(await troubled(SLOW_MS, () => db.recover())).not.toBe("succeeded");
     await expect(db.recover()).rejects.toThrow(GONE_BACK);
+  });
+
+  it("shows all that it remembers with each prepare while a read hangs", async () => {
+    const { db, id, gate, start, record, failOver } = await begin();
+    await change(db);
+    await record(newGtrid(id));
+    await change(db);
+    const running = await start();
+    failOver();
+    void gate.swallow("request", READS_EVIDENCE);
+    // A recovery in the background may already have held the store.
+    for (let i = 0; i < 2; i++) await expect(change(running)).rejects.toThrow(/must first compare|has gone back/);
+    gate.close();
   });
 
   it("shows a loss behind 99 packs that were prepared before it, and committed after it", async () => {
