@@ -13,6 +13,8 @@ interface Attempt {
   /** Awaits the transaction's function. Each attempt has its own, so a stack tells them apart. */
   readonly run: () => Promise<unknown>;
   readonly hasFailed: () => Promise<boolean>;
+  /** A refusal rejects the `Promise.all` around its call. The stacks of the other calls in it then end there, and still count. */
+  hasRefused?: true;
 }
 
 const enclosing = sharedByCopies("enclosingAttempt", new AsyncLocalStorage<Attempt | undefined>());
@@ -62,7 +64,10 @@ export const refuseInTransaction = async (call: string, instead: string): Promis
   await undefined;
   await undefined;
   const advice = `${instead}. If you mean that, wrap the call in outsideTransaction(() => …)`;
-  if (isMadeByFunction && isOnStack(attempt)) throw new Error(`${call} ${REFUSED}: ${advice}`);
+  if (isMadeByFunction && isOnStack(attempt)) {
+    attempt.hasRefused = true;
+    throw new Error(`${call} ${REFUSED}: ${advice}`);
+  }
   void attempt?.hasFailed().then((hasFailed) => {
     if (hasFailed) warnOnce("CAIRN_SURVIVED_ROLLBACK", `${call} ${SURVIVED}: ${advice}`);
   });
@@ -75,15 +80,15 @@ const REFUSED = "was called inside a transaction, but would commit on its own, a
 const SURVIVED = "was called by code that a failed transaction had started, and no rollback undoes that call";
 
 /** A call site shows only its function's name, so this attempt's function has a special one for a moment. */
-const isOnStack = ({ run }: Attempt): boolean => {
+const isOnStack = ({ run, hasRefused }: Attempt): boolean => {
   const { stackTraceLimit, prepareStackTrace } = Error;
   const namesOf = (_: Error, sites: NodeJS.CallSite[]): string => sites.map((site) => site.getFunctionName()).join();
   Object.defineProperty(run, "name", { value: "cairn:examined" });
   Reflect.set(Error, "stackTraceLimit", Number.POSITIVE_INFINITY);
   Reflect.set(Error, "prepareStackTrace", namesOf);
-  const isFound = String(new Error().stack).includes(run.name);
+  const names = String(new Error().stack);
   Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
   Reflect.set(Error, "prepareStackTrace", prepareStackTrace);
   Object.defineProperty(run, "name", { value: "run" });
-  return isFound;
+  return names.includes("cairn:examined") || (hasRefused === true && names.endsWith(",all"));
 };

@@ -204,6 +204,26 @@ it("a handler is refused where it has a transaction, and a long job only in its 
   expect(seen).toEqual(["db.consume is refused", "queue.consume sends", "a long job sends", "its step is refused"]);
 });
 
+it("after a refusal, so are the later calls of that Promise.all, but no others", async () => {
+  const { queue, open, bodies } = await newShop();
+  const [db, ended, calls] = [await open(), Promise.withResolvers<void>(), [] as Promise<unknown>[]];
+  const sendAfter = async (wait: Promise<unknown>, body: string) => {
+    await wait;
+    await queue.send(body);
+  };
+  const failing = db.transaction(async (tx) => {
+    calls.push(sendAfter(ended.promise, "not awaited"));
+    const waits = [tx.query("select 1"), tx.query("select 2"), ended.promise];
+    const finished = waits.map(() => Promise.withResolvers<void>());
+    calls.push(...finished.map(({ promise }) => promise));
+    await Promise.all(waits.map((wait, i) => sendAfter(wait, "awaited").finally(finished[i]?.resolve)));
+  });
+  await expect(failing).rejects.toThrow(REFUSAL);
+  ended.resolve();
+  await Promise.all(calls);
+  expect(await bodies()).toEqual(["not awaited"]);
+});
+
 it("a member of a cohort is refused, too", async () => {
   const { cairn, queue, open, quick } = await newShop();
   const [db, sent] = [await open(), Promise.withResolvers<unknown>()];
