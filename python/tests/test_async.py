@@ -1,6 +1,7 @@
 """`async def` functions, and apps that have only async sessions."""
 
 import asyncio
+import contextvars
 import sys
 import threading
 
@@ -298,3 +299,21 @@ def test_a_task_that_a_handler_has_started_may_write_during_and_after_its_job(st
     tasks[0].result()
     assert (service.failed("orders"), sorted(stage.db.items())) == ({}, ["after"] * 5 + ["during"])
     assert caplog.text.count("in a task or thread that it has started") == 1
+
+
+@on("psycopg", "sqlalchemy")
+def test_a_task_that_outlives_its_job_may_write_at_least_once(stage, service):
+    contexts = []
+
+    def write_on_purpose():
+        with cairn.at_least_once():
+            write_elsewhere(stage, "after")
+
+    stage.app.queue("orders").handler(lambda job, tx: contexts.append(contextvars.copy_context()))
+    worker = stage.work()
+    service.until_ended(service.send("orders", 1))
+    worker.stop()
+    # One of these gets the job's former connection from the pool.
+    for _ in range(5):
+        contexts[0].run(write_on_purpose)
+    assert stage.db.items() == ["after"] * 5
