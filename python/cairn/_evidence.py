@@ -38,12 +38,14 @@ class Evidence:
         now = "clock_timestamp()" if is_postgres else "utc_timestamp(6)"
         # MySQL cuts a `group_concat` short. One record stands for its whole pack, whose parts share 42 digits.
         gather = "json_agg({})::text" if is_postgres else "json_arrayagg(cast({} as char))"
+        # With `left`, PostgreSQL expects few records, and reads the whole table.
+        is_own = "starts_with(gtrid, %(id)s)" if is_postgres else "left(gtrid, 16) = %(id)s"
         record = f"concat(gtrid, ' ', {seconds('decided_at')})"
         sql = (
             f"select (select epoch from {db.prefix}cairn_databases where id = %(id)s), {seconds(now)},"
             f" {gather.format(record)} from (select max(gtrid) as gtrid, max(decided_at) as decided_at from ("
             f"select gtrid, decided_at from {db.prefix}cairn_transactions where outcome = 'committed'"
-            " and jobs is not null and left(gtrid, 16) = %(id)s order by decided_at desc limit 2500) as recent"
+            f" and jobs is not null and {is_own} order by decided_at desc limit 2500) as recent"
             " group by left(gtrid, 42) order by 2 desc limit 100) as newest"
         )
         began = time.time()

@@ -7,6 +7,8 @@ from support.databases import DATABASE_ID
 from support.server import refusal
 from support.stage import LIBRARIES, on
 
+from cairn._evidence import Evidence
+
 EVERYWHERE = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
 IDENTITY = "8469aa40afb791a8e906"
 
@@ -76,3 +78,17 @@ def test_a_prepare_says_what_the_database_has_seen_of_the_store(stage, service):
     assert [DATABASE_ID + digits for digits, _ in earlier] == [newest, DATABASE_ID + "bb"]
     assert int(earlier[1][1]) - int(earlier[0][1]) == pytest.approx(86_400_000, abs=2)
     assert ("final" in asked, repeated["final"], job.attempts) == (False, "true", 1)
+
+
+@on("psycopg")
+def test_the_evidence_is_read_without_a_scan_of_all_records(stage, service):
+    gtrid = f"'{DATABASE_ID}' || left(md5(i::text), 24)"
+    rows = f"select {gtrid}, 'committed', now() - i * interval '1 s', '' from generate_series(1, 20000) as i"
+    stage.db.query(f"insert into cairn_transactions {rows}")
+    stage.db.query("create index if not exists by_age on cairn_transactions (decided_at)")
+    stage.db.query("analyze cairn_transactions")
+    scans = "select pg_stat_get_xact_tuples_returned('cairn.cairn_transactions'::regclass)"
+    with stage.lib.database._transaction("cairn.") as db:
+        (before,) = db.execute(scans, {})
+        Evidence(None, None).read(db, service.store_id, DATABASE_ID)
+        assert db.execute(scans, {})[0] == before
