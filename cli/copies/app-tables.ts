@@ -36,7 +36,7 @@ export interface AppTables extends Part {
 /** In the order in which they are emptied. The last ones say that this is a copy, so an interrupted command can be repeated. */
 const TABLES = ["cairn_outbox", "cairn_transactions", "cairn_origins", "cairn_outbox_lock", "cairn_databases"];
 
-/** Undefined if the schema has none. */
+/** Undefined if the schema has none, or if all are empty. These have no row in which a command could note that it has run. */
 export async function findAppTables(
   pool: Pool,
   kind: Kind,
@@ -51,7 +51,8 @@ export async function findAppTables(
   const columns = await pool.rows(`select table_name as name, column_name as field from information_schema.columns
     where table_schema = ${textOf(schema)} and table_name like 'cairn%'`);
   const tables = TABLES.filter((table) => columns.some(({ name }) => String(name) === table));
-  if (tables.length === 0) return undefined;
+  const firstRows = await Promise.all(tables.map((table) => pool.rows(`select 1 from ${prefix}${table} limit 1`)));
+  if (firstRows.flat().length === 0) return undefined;
   const rowsOf = async (table: string, what = "*"): ReturnType<Pool["rows"]> =>
     tables.includes(table) ? pool.rows(`select ${what} from ${prefix}${table}`) : [];
   const databases = `${prefix}cairn_databases`;
@@ -72,7 +73,9 @@ export async function findAppTables(
   const hasHome = columns.some(({ name, field }) => `${name}.${field}` === "cairn_databases.home");
   const noteHome = async (next: Home, barsAll: boolean): Promise<void> => {
     for (const { id, home } of hasHome ? known : []) {
-      const json = JSON.stringify(barsAll || isBarred(home) ? barred(next) : next);
+      const bars = barsAll || isBarred(home);
+      if (!bars && !owners.includes(id)) continue;
+      const json = JSON.stringify(bars ? barred(next) : next);
       await pool.rows(`update ${databases} set home = ${textOf(json)} where store_id = ${textOf(id)}`);
     }
   };

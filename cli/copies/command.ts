@@ -18,8 +18,8 @@ export function addDatabaseCommands(program: CairnCommand): void {
   verb("resume")
     .explain(
       "Says that this database replaces the original, so that its jobs run.",
-      `Stop using the former database first. If the store is not in this database, or with --url, the command needs the service, and
-      accepts its store. It then sets the waiting rows of a held outbox aside, because they may have been sent.`,
+      `Stop using the former database first. If the store is not in this database, the command needs the service, and sets the waiting
+      rows of a held outbox aside, because they may have been sent. Only with --url, it accepts a service with another store.`,
     )
     .action(async (options: CopyOptions) => (await verbs()).resume(options));
 
@@ -27,7 +27,7 @@ export function addDatabaseCommands(program: CairnCommand): void {
     .explain(
       "Deletes the original's jobs from this copy, and makes it a database of its own.",
       `Empties the outbox, the commit records, and a store in this database, with its queues, timers and subscriptions. It needs no
-      service, and the copy then refuses that of the original. It deletes nothing in a database that it has adopted before.`,
+      service, and the copy then refuses that of the original. It deletes nothing in a database that it has adopted under this name.`,
     )
     .option("--delete-jobs", "without this, it only prints what it would delete")
     .option("--force", "even if the database has not moved, or has this name")

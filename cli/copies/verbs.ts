@@ -2,12 +2,14 @@
  * A database may have a store, an application's tables, or both. Each of them notes its home, and is judged on its own, because a copy of
  * one schema may lie beside the original. See `client/src/coordinator/home.ts`.
  */
+import type { StoreStatus } from "../../client/src/api.ts";
 import {
   addressOf,
   type Environment,
   type Home,
   holdOf,
   isElsewhere,
+  named,
   readEnvironment,
   settledAt,
 } from "../../client/src/coordinator/home.ts";
@@ -25,7 +27,7 @@ import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { databaseUrlOf } from "../relay/database-url.ts";
 import { resumeWith } from "../relay/repair.ts";
-import { type SideOptions, withSides } from "../relay/sides.ts";
+import { type SideOptions, type Sides, withSides } from "../relay/sides.ts";
 import { tableOf } from "../store/place.ts";
 import { type AppTables, findAppTables, type Part, schemasWithHome } from "./app-tables.ts";
 
@@ -41,6 +43,7 @@ interface Contents {
   readonly environment: Environment;
   readonly app: AppTables | undefined;
   readonly store: StoreInside | undefined;
+  appIn(schema: string | undefined): Promise<AppTables | undefined>;
   /** The tables of all schemas. Only for PostgreSQL. */
   allApps(): Promise<readonly (AppTables | undefined)[]>;
 }
@@ -49,20 +52,31 @@ interface StoreInside extends Part {
   readonly id: string | null;
 }
 
-export async function resume(options: CopyOptions): Promise<void> {
-  const { done, needsService } = await withContents(options, async ({ shown, environment, app, store, allApps }) => {
-    const usesOther = app !== undefined && app.owners.length > 0 && !app.owners.includes(String(store?.id));
+export const resume = (options: CopyOptions): Promise<void> =>
+  withContents(options, async ({ shown, environment, app, store, appIn, allApps }) => {
     // These schemas were restored together with the store, so none of their rows can have been sent.
     const beside = store ? (await allApps()).filter((one) => one?.owners.includes(String(store.id))) : [];
     for (const part of [...(app?.owners.length === 0 ? [app] : []), ...beside, store])
       await part?.settle(settledAt(part.place, part.home, environment));
-    return {
-      done: `${shown} counts as the original${nameText(environment, (app?.home ?? store?.home)?.name)}.\n`,
-      needsService: usesOther || (app !== undefined && options.url !== undefined),
-    };
+    const given = environment.isGiven ? environment.name : undefined;
+    const done = `${shown} counts as the original${nameText(given, (app?.home ?? store?.home)?.name)}.\n`;
+    const usesOther = app?.owners.length !== 0 && !app?.owners.includes(String(store?.id));
+    if (app === undefined || (!usesOther && options.url === undefined)) return print(done);
+    await withSides(options, async (sides) => {
+      if (options.url === undefined) await refuseOtherStore(sides, app);
+      await resumeWith(sides, done);
+      // Its client has noted the command's own address, at which a copy would later pass for the original.
+      await (await appIn(options.schema))?.settle(settledAt(app.place, app.home, environment));
+    });
   });
-  if (needsService) await withSides(options, (sides) => resumeWith(sides, done));
-  else print(done);
+
+/** A shell's CAIRN_URL, or the default, may be the service of staging or of a laptop, which would get production's outbox. */
+async function refuseOtherStore({ cairn, serviceUrl }: Sides, { owners }: AppTables): Promise<void> {
+  const { storeId } = await cairn.connection.call<StoreStatus>("GET", "/store/status");
+  if (owners.includes(storeId)) return;
+  throw new Failure([
+    `the database uses another Cairn store than that of ${serviceUrl}: check CAIRN_URL. To move it to this service without its former jobs, name the service with --url`,
+  ]);
 }
 
 export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<void> =>
@@ -84,10 +98,10 @@ export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<v
       ]);
     }
     for (const part of copies) {
-      const home: Home = { ...settledAt(part.place, undefined, environment), isAdopted: true };
+      const home = named({ ...settledAt(part.place, undefined, environment), isAdopted: true }, environment.name);
       await part.empty(home, emptiesStore ? undefined : store?.id);
     }
-    print(`${shown} is a database of its own${nameText(environment)}. Deleted: ${contents}.\n`);
+    print(`${shown} is a database of its own${nameText(environment.name)}. Deleted: ${contents}.\n`);
     print("Restart the programs that use it, so that they declare their queues.\n");
   });
 
@@ -104,7 +118,7 @@ async function confirmAdopted(shown: string, parts: readonly Part[], environment
   print(`${shown} was adopted already, so nothing was deleted.\n`);
 }
 
-function nameText({ name }: Environment, former?: string): string {
+function nameText(name: string | undefined, former?: string): string {
   if ((name ?? former) === undefined) return ", without a name";
   return `, with the name "${name ?? former}"${name && former && name !== former ? ` in place of "${former}"` : ""}`;
 }
@@ -119,15 +133,12 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
         findAppTables(pool, kind, schema, address);
       const app = await appIn(options.schema);
       if (app === undefined && store === undefined) {
-        throw new Failure([`${shown} has no tables of Cairn: check the URL, --schema and --table`]);
+        throw new Failure([
+          `${shown} has no data of Cairn: check the URL, --schema and --table. A copy without that data needs no command`,
+        ]);
       }
-      return work({
-        shown,
-        environment,
-        app,
-        store,
-        allApps: async () => Promise.all((await schemasWithHome(pool)).map(appIn)),
-      });
+      const allApps = async () => Promise.all((await schemasWithHome(pool)).map(appIn));
+      return work({ shown, environment, app, store, appIn, allApps });
     };
     await using _ = { [Symbol.asyncDispose]: pool.end };
     if (kind === "mysql") {

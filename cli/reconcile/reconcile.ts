@@ -99,7 +99,7 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
 /** An outbox that has moved to a store which is now gone, too, hands nothing over until it moves back. The first id is this store's. */
 const outboxAdvice = ({ shown, outboxStore = "" }: OpenedLog, [own, ...gone]: readonly string[]): string =>
   outboxStore !== own && gone.includes(outboxStore)
-    ? `The outbox of ${shown} still belongs to a lost store. So then run \`cairn database resume\` and \`cairn relay resolve send --all\` for it, and restart its programs.\n`
+    ? `The outbox of ${shown} still belongs to a lost store. So then run \`cairn database resume --url SERVICE\` and \`cairn relay resolve send --all\` for it, and restart its programs.\n`
     : "";
 
 /** Holds a store that was restored by other means. Undefined if it is reconciled already. */

@@ -20,6 +20,7 @@ export interface SideOptions {
 
 /** The database and the service. */
 export interface Sides extends Source {
+  readonly cairn: Cairn;
   readonly serviceUrl: string;
 }
 
@@ -44,6 +45,7 @@ export const withSides = async (given: SideOptions, work: (sides: Sides) => Prom
       await work({
         kind,
         databaseUrl: shown,
+        cairn,
         serviceUrl: access.url,
         open: (options) => pool.open(cairn, { ...options, ...schema }),
         listen: pool.listen,

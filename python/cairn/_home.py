@@ -48,6 +48,11 @@ def check(db: Connection, name: str | None, found: list[str]) -> str | None:
     if not noted:
         return None
     home = json.loads(noted)
+    if home["table"] == "none":
+        raise RuntimeError(
+            "this database is an adopted copy, and this Cairn service is that of its original, so the worker takes no"
+            " jobs. Give it a service of its own"
+        )
     if db.vendor == "postgresql":
         database_id = file.rpartition("/")[0].rpartition("/")[2]
     else:

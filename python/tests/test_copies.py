@@ -101,6 +101,8 @@ def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart
     until(lambda: service.calls[-1].step == "receive")
     note({**noted(), "databaseId": "another", "database": "production"})
     is_reported(2)
+    note({"table": "none", "databaseId": "", "database": "", "server": "", "addresses": [], "actual": home})
+    until_logged("Give it a service of its own")
 
 
 @on("psycopg", "sqlalchemy on mariadb")

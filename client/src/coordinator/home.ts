@@ -74,26 +74,30 @@ export const holdOf = (home: Home, place: Place, { name }: Environment): "copy" 
 export const isElsewhere = (home: Home, place: Place): boolean =>
   home.table !== place.table ||
   (home.databaseId !== place.databaseId && home.database !== place.database) ||
-  (home.server !== place.server && home.addresses.length > 0 && !mayBeKnown(home, place.address));
+  (home.server !== place.server && isNewAddress(home, place.address));
 
-const mayBeKnown = ({ addresses }: Home, address: string | undefined): boolean =>
-  address === undefined || addresses.includes(address);
+const isNewAddress = ({ addresses }: Home, address: string | undefined): boolean =>
+  address !== undefined && addresses.length > 0 && !addresses.includes(address);
 
-/** What to note at this place. The former addresses of a database that has moved may lead to another one. */
+/** The former addresses of a database that has moved may lead to another one. */
+const addressesAt = (place: Place, former: Home | undefined): readonly string[] =>
+  former === undefined || isElsewhere(former, place) ? [] : former.addresses;
+
+/** What to note at this place. */
 export const homeAt = (place: Place, former?: Home): Home => {
   const { address, ...rest } = place;
-  const known = former === undefined || isElsewhere(former, place) ? [] : former.addresses;
-  const addresses = new Set(address === undefined ? known : [...known, address]);
+  const addresses = new Set(addressesAt(place, former).concat(address ?? []));
   return { ...former, ...rest, addresses: [...addresses].slice(-MOST_ADDRESSES) };
 };
 
 export const named = (home: Home, name: string | undefined): Home => (name === undefined ? home : { ...home, name });
 
-/** What a command notes. It may come through a tunnel, so the processes add their own addresses. */
-export const settledAt = (place: Place, former: Home | undefined, { name }: Environment): Home => {
-  const addresses = former === undefined || isElsewhere(former, place) ? [] : former.addresses;
-  return named({ ...homeAt(place, former), addresses }, name);
-};
+/**
+ * What a command notes. It may come through a tunnel, so the processes add their own addresses. It may also run in a pipeline whose
+ * NODE_ENV is `test`, and that name would hold production.
+ */
+export const settledAt = (place: Place, former: Home | undefined, { name, isGiven }: Environment): Home =>
+  named({ ...homeAt(place, former), addresses: addressesAt(place, former) }, isGiven ? name : undefined);
 
 /** `cairn database adopt` writes this for the stores of the original. It has no name and matches no place, so the copy never uses them. */
 export const barred = (actual: Home): Home => ({

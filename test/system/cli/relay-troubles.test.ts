@@ -131,7 +131,7 @@ it.each([
   await database.query(change);
   await untilSaid(relay, reason);
   await expectShown(url, `A relay refuses database "${nameOf(database.url)}"`);
-  expect(await callCairn(["database", "resume"], env)).toMatchObject({ code: 0 });
+  expect(await callCairn(["database", "resume", "--url", url], env)).toMatchObject({ code: 0 });
   await expectOver(url);
 });
 

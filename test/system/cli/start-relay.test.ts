@@ -201,7 +201,7 @@ describe.each(kinds)("on %s", (kind) => {
     await second.said(/cannot use .* another Cairn store .* former jobs, run `cairn database resume /);
     expect([await gauges(second), await second.bodies()]).toEqual([{ [nameOf(database.url)]: 0 }, []]);
     const env = { DATABASE_URL: database.url, CAIRN_URL: second.baseUrl };
-    await callCairn(["database", "resume"], env);
+    await callCairn(["database", "resume", "--url", second.baseUrl], env);
     await startRelay(env, "resolve", "send", "--all").ended;
     await second.arrived("2");
     await second.said("can use");

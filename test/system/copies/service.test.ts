@@ -107,6 +107,29 @@ describe("PostgreSQL", () => {
     }
   });
 
+  it("`resume` gives the outbox to no other service that only CAIRN_URL names", async () => {
+    const [url, service, other] = [await newDatabase(), await newService(), await newService()];
+    await leaveMails(url, [], { service });
+    await sqlAt(url, `insert into cairn.cairn_outbox (queue, body) values ('mails', '"waiting"')`);
+    const resume = (CAIRN_URL: string) => callCairn(["database", "resume", "--database", url], { CAIRN_URL });
+
+    expect(await resume(other)).toMatchObject({ code: 1, err: expect.stringContaining("check CAIRN_URL") });
+    expect(await resume(service)).toMatchObject(SUCCESS);
+    await expectWork(url, ["waiting"], { service });
+  });
+
+  it("`resume` leaves no note of its own address, at which a copy would pass for the original", async () => {
+    const [url, service] = [await newDatabase(), await newService()];
+    await leaveMails(url, [], { service });
+    const setAddresses = `jsonb_set(home::jsonb, '{addresses}', '["production:5432"]')::text`;
+    await sqlAt(url, `update cairn.cairn_databases set home = ${setAddresses}`);
+
+    expect(await say("resume", url, "--url", service)).toMatchObject(SUCCESS);
+    // As in a copy of the disk, which is reached at the command's address.
+    await sqlAt(url, `update cairn.cairn_databases set home = jsonb_set(home::jsonb, '{server}', '"another"')::text`);
+    await expectHeld(url, { service });
+  });
+
   it("a relay hands over no row of a copy", async () => {
     const [production, copy] = [await newDatabase(), await newDatabase()];
     const insert = (body: number) => `insert into cairn.cairn_outbox (queue, body) values ('orders', '${body}')`;

@@ -124,6 +124,23 @@ itInRelease("warns of a database without a name until `resume` gives it one", as
   await expectWork(await newDatabase(production), ["for Ann"]);
 });
 
+it.each([undefined, "production"])("`resume` keeps the name %s if only NODE_ENV names its process", async (name) => {
+  runAs(name);
+  const production = await newProduction();
+  runAs(undefined);
+  vi.stubEnv("NODE_ENV", "test");
+  expect(await say("resume", production)).toMatchObject({ ...SUCCESS, out: expect.not.stringContaining('"test"') });
+  runAs("production");
+  await expectWork(production, ["for Ann"]);
+});
+
+it("refuses to adopt empty tables, in which a script's next run would not see that it has run", async () => {
+  const preview = await newDatabase();
+  await dumpInto(await newProduction(), preview, "--schema-only");
+  expect(await adopt(preview, "--force")).toMatchObject(refusal("needs no command"));
+  await expectWork(preview, []);
+});
+
 it.each([
   ["CAIRN_IS_ORIGINAL", "1", "CAIRN_IS_ORIGINAL has been removed: set CAIRN_ENVIRONMENT"],
   ["CAIRN_ENVIRONMENT", "my shop", "CAIRN_ENVIRONMENT must be"],
@@ -138,7 +155,7 @@ it.each([
 itInRelease("says what replaces the methods and commands of 0.11.0", async () => {
   const { db } = await openShop(await newDatabase());
   for (const verb of ["adopt", "resume"] as const) {
-    await expect(db[verb]()).rejects.toThrow(BOTH_COMMANDS);
+    expect(Object(db)[verb]).toThrow(`cairn database ${verb}`);
     expect(await callCairn(["relay", verb, "--database", server.url])).toMatchObject(refusal("cairn database resume"));
   }
 });

@@ -458,7 +458,7 @@ it("names a store that was used between the loss and the restore, and takes its 
   const { storeId } = await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status");
   await site.restore(backup);
   await refuses(`add --lost ${storeId}`);
-  expect(await site.succeeds(...site.reconciling("--lost", storeId))).toContain("run `cairn database resume`");
+  expect(await site.succeeds(...site.reconciling("--lost", storeId))).toContain("database resume --url SERVICE");
   expect(await jobs()).toBe("a b c");
 });
 
