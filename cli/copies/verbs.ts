@@ -26,8 +26,8 @@ import { inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { databaseUrlOf } from "../relay/database-url.ts";
-import { resumeWith } from "../relay/repair.ts";
-import { type SideOptions, type Sides, withSides } from "../relay/sides.ts";
+import { open, printStatus } from "../relay/repair.ts";
+import { type SideOptions, withSides } from "../relay/sides.ts";
 import { tableOf } from "../store/place.ts";
 import { type AppTables, findAppTables, type Part, schemasWithHome } from "./app-tables.ts";
 
@@ -41,43 +41,39 @@ interface Contents {
   /** The database, for people. */
   readonly shown: string;
   readonly environment: Environment;
+  readonly pool: Pool;
   readonly app: AppTables | undefined;
-  readonly store: StoreInside | undefined;
+  readonly store: (Part & { readonly id: string | null }) | undefined;
   appIn(schema: string | undefined): Promise<AppTables | undefined>;
-  /** The tables of all schemas. Only for PostgreSQL. */
-  allApps(): Promise<readonly (AppTables | undefined)[]>;
-}
-
-interface StoreInside extends Part {
-  readonly id: string | null;
 }
 
 export const resume = (options: CopyOptions): Promise<void> =>
-  withContents(options, async ({ shown, environment, app, store, appIn, allApps }) => {
+  withContents(options, async ({ shown, environment, pool, app, store, appIn }) => {
+    const usesStore = (one?: AppTables): boolean => one?.owners.includes(String(store?.id)) === true;
+    const usesOther = app !== undefined && app.owners.length > 0 && !usesStore(app);
     // These schemas were restored together with the store, so none of their rows can have been sent.
-    const beside = store ? (await allApps()).filter((one) => one?.owners.includes(String(store.id))) : [];
-    for (const part of [...(app?.owners.length === 0 ? [app] : []), ...beside, store])
+    const beside = store ? (await Promise.all((await schemasWithHome(pool)).map(appIn))).filter(usesStore) : [];
+    for (const part of [usesOther ? undefined : app, ...beside, store])
       await part?.settle(settledAt(part.place, part.home, environment));
     const given = environment.isGiven ? environment.name : undefined;
     const done = `${shown} counts as the original${nameText(given, (app?.home ?? store?.home)?.name)}.\n`;
-    const usesOther = app?.owners.length !== 0 && !app?.owners.includes(String(store?.id));
     if (app === undefined || (!usesOther && options.url === undefined)) return print(done);
     await withSides(options, async (sides) => {
-      if (options.url === undefined) await refuseOtherStore(sides, app);
-      await resumeWith(sides, done);
-      // Its client has noted the command's own address, at which a copy would later pass for the original.
+      // A shell's CAIRN_URL, or the default, may be the service of staging or of a laptop, which would get production's outbox.
+      const { storeId } = await sides.cairn.connection.call<StoreStatus>("GET", "/store/status");
+      if (options.url === undefined && !app.owners.includes(storeId)) {
+        throw new Failure([
+          `${shown} uses another Cairn store than that of ${sides.serviceUrl}: check CAIRN_URL. To move to this service without the former jobs, name it with --url`,
+        ]);
+      }
+      const db = await open(sides, false);
+      await db.takeAsOwn();
+      // That client has noted the command's own address, at which a copy would later pass for the original.
       await (await appIn(options.schema))?.settle(settledAt(app.place, app.home, environment));
+      print(done);
+      await printStatus(db, false);
     });
   });
-
-/** A shell's CAIRN_URL, or the default, may be the service of staging or of a laptop, which would get production's outbox. */
-async function refuseOtherStore({ cairn, serviceUrl }: Sides, { owners }: AppTables): Promise<void> {
-  const { storeId } = await cairn.connection.call<StoreStatus>("GET", "/store/status");
-  if (owners.includes(storeId)) return;
-  throw new Failure([
-    `the database uses another Cairn store than that of ${serviceUrl}: check CAIRN_URL. To move it to this service without its former jobs, name the service with --url`,
-  ]);
-}
 
 export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<void> =>
   withContents(options, async ({ shown, environment, app, store }) => {
@@ -128,7 +124,7 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
   try {
     const environment = readEnvironment(process.env);
     const pool = dialects[kind].poolFor(secret);
-    const inspect = async (address: string | undefined, store?: StoreInside): Promise<T> => {
+    const inspect = async (address: string | undefined, store?: Contents["store"]): Promise<T> => {
       const appIn = (schema: string | undefined): Promise<AppTables | undefined> =>
         findAppTables(pool, kind, schema, address);
       const app = await appIn(options.schema);
@@ -137,8 +133,7 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
           `${shown} has no data of Cairn: check the URL, --schema and --table. A copy without that data needs no command`,
         ]);
       }
-      const allApps = async () => Promise.all((await schemasWithHome(pool)).map(appIn));
-      return work({ shown, environment, app, store, appIn, allApps });
+      return work({ shown, environment, pool, app, store, appIn });
     };
     await using _ = { [Symbol.asyncDispose]: pool.end };
     if (kind === "mysql") {
@@ -157,7 +152,7 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
   }
 }
 
-async function findStore(connected: Connected, pool: Pool): Promise<StoreInside | undefined> {
+async function findStore(connected: Connected, pool: Pool): Promise<Contents["store"]> {
   const { schema } = connected.database;
   const table = tableIn(connected.database);
   const store = new PostgresStore(table);

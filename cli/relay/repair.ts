@@ -27,14 +27,6 @@ export const resolve = async (
   await printStatus(db, false);
 };
 
-/** The part of `cairn database resume` that needs the service. `done` is printed after it. */
-export const resumeWith = async (sides: Sides, done: string): Promise<void> => {
-  const db = await open(sides, false);
-  await db.takeAsOwn();
-  print(done);
-  await printStatus(db, false);
-};
-
 /** A recovery on a copy would make the original look like one. New tables in a mistyped schema would look like an empty outbox. */
 export const open = (sides: Sides, onlyLooks = true): Promise<Relayed> =>
   sides.open({
@@ -44,7 +36,7 @@ export const open = (sides: Sides, onlyLooks = true): Promise<Relayed> =>
     onError: (error) => warn(explain(error)),
   });
 
-const printStatus = async (db: Relayed, asJson: boolean, oldSeconds = OLD_SECONDS): Promise<void> => {
+export const printStatus = async (db: Relayed, asJson: boolean, oldSeconds = OLD_SECONDS): Promise<void> => {
   const status = await db.outbox();
   const kinds = status.setAside === 0 ? [] : await db.setAsideRows();
   const stopped = await db.checkIdentity().then(

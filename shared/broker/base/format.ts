@@ -14,26 +14,22 @@ export const HELD_CACHE_MS = 1_000;
 
 /** The store's format and hold as one process knows them. */
 export class StoreFormat {
-  readonly #home: { readonly hold: HomeHold | undefined } | undefined;
+  readonly home: { readonly hold: HomeHold | undefined } | undefined;
   #storedHold: HoldReason | undefined;
   #isOutdated = false;
   #readAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(home?: { readonly hold: HomeHold | undefined }) {
-    this.#home = home;
+    this.home = home;
   }
 
   /** See `restore/hold.ts`. */
   get holdReason(): HoldReason | undefined {
-    return this.homeHold ?? this.#storedHold;
+    return this.home?.hold ?? this.#storedHold;
   }
 
   set holdReason(reason: HoldReason | undefined) {
     this.#storedHold = reason;
-  }
-
-  get homeHold(): HomeHold | undefined {
-    return this.#home?.hold;
   }
 
   get isHeld(): boolean {
