@@ -2,12 +2,14 @@
  * A database may have a store, an application's tables, or both. Each of them notes its home, and is judged on its own, because a copy of
  * one schema may lie beside the original. See `client/src/coordinator/home.ts`.
  */
+import type { StoreStatus } from "../../client/src/api.ts";
 import {
   addressOf,
   type Environment,
   type Home,
   holdOf,
   isElsewhere,
+  named,
   readEnvironment,
   settledAt,
 } from "../../client/src/coordinator/home.ts";
@@ -24,7 +26,7 @@ import { inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { databaseUrlOf } from "../relay/database-url.ts";
-import { resumeWith } from "../relay/repair.ts";
+import { open, printStatus } from "../relay/repair.ts";
 import { type SideOptions, withSides } from "../relay/sides.ts";
 import { tableOf } from "../store/place.ts";
 import { type AppTables, findAppTables, type Part, schemasWithHome } from "./app-tables.ts";
@@ -39,31 +41,39 @@ interface Contents {
   /** The database, for people. */
   readonly shown: string;
   readonly environment: Environment;
+  readonly pool: Pool;
   readonly app: AppTables | undefined;
-  readonly store: StoreInside | undefined;
-  /** The tables of all schemas. Only for PostgreSQL. */
-  allApps(): Promise<readonly (AppTables | undefined)[]>;
+  readonly store: (Part & { readonly id: string | null }) | undefined;
+  appIn(schema: string | undefined): Promise<AppTables | undefined>;
 }
 
-interface StoreInside extends Part {
-  readonly id: string | null;
-}
-
-export async function resume(options: CopyOptions): Promise<void> {
-  const { done, needsService } = await withContents(options, async ({ shown, environment, app, store, allApps }) => {
-    const usesOther = app !== undefined && app.owners.length > 0 && !app.owners.includes(String(store?.id));
+export const resume = (options: CopyOptions): Promise<void> =>
+  withContents(options, async ({ shown, environment, pool, app, store, appIn }) => {
+    const usesStore = (one?: AppTables): boolean => one?.owners.includes(String(store?.id)) === true;
+    const usesOther = app !== undefined && app.owners.length > 0 && !usesStore(app);
     // These schemas were restored together with the store, so none of their rows can have been sent.
-    const beside = store ? (await allApps()).filter((one) => one?.owners.includes(String(store.id))) : [];
-    for (const part of [...(app?.owners.length === 0 ? [app] : []), ...beside, store])
+    const beside = store ? (await Promise.all((await schemasWithHome(pool)).map(appIn))).filter(usesStore) : [];
+    for (const part of [usesOther ? undefined : app, ...beside, store])
       await part?.settle(settledAt(part.place, part.home, environment));
-    return {
-      done: `${shown} counts as the original${nameText(environment, (app?.home ?? store?.home)?.name)}.\n`,
-      needsService: usesOther || (app !== undefined && options.url !== undefined),
-    };
+    const given = environment.isGiven ? environment.name : undefined;
+    const done = `${shown} counts as the original${nameText(given, (app?.home ?? store?.home)?.name)}.\n`;
+    if (app === undefined || (!usesOther && options.url === undefined)) return print(done);
+    await withSides(options, async (sides) => {
+      // A shell's CAIRN_URL, or the default, may be the service of staging or of a laptop, which would get production's outbox.
+      const { storeId } = await sides.cairn.connection.call<StoreStatus>("GET", "/store/status");
+      if (options.url === undefined && !app.owners.includes(storeId)) {
+        throw new Failure([
+          `${shown} uses another Cairn store than that of ${sides.serviceUrl}: check CAIRN_URL. To move to this service without the former jobs, name it with --url`,
+        ]);
+      }
+      const db = await open(sides, false);
+      await db.takeAsOwn();
+      // That client has noted the command's own address, at which a copy would later pass for the original.
+      await (await appIn(options.schema))?.settle(settledAt(app.place, app.home, environment));
+      print(done);
+      await printStatus(db, false);
+    });
   });
-  if (needsService) await withSides(options, (sides) => resumeWith(sides, done));
-  else print(done);
-}
 
 export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<void> =>
   withContents(options, async ({ shown, environment, app, store }) => {
@@ -84,10 +94,10 @@ export const adopt = ({ force, deleteJobs, ...options }: CopyOptions): Promise<v
       ]);
     }
     for (const part of copies) {
-      const home: Home = { ...settledAt(part.place, undefined, environment), isAdopted: true };
+      const home = named({ ...settledAt(part.place, undefined, environment), isAdopted: true }, environment.name);
       await part.empty(home, emptiesStore ? undefined : store?.id);
     }
-    print(`${shown} is a database of its own${nameText(environment)}. Deleted: ${contents}.\n`);
+    print(`${shown} is a database of its own${nameText(environment.name)}. Deleted: ${contents}.\n`);
     print("Restart the programs that use it, so that they declare their queues.\n");
   });
 
@@ -104,7 +114,7 @@ async function confirmAdopted(shown: string, parts: readonly Part[], environment
   print(`${shown} was adopted already, so nothing was deleted.\n`);
 }
 
-function nameText({ name }: Environment, former?: string): string {
+function nameText(name: string | undefined, former?: string): string {
   if ((name ?? former) === undefined) return ", without a name";
   return `, with the name "${name ?? former}"${name && former && name !== former ? ` in place of "${former}"` : ""}`;
 }
@@ -114,20 +124,16 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
   try {
     const environment = readEnvironment(process.env);
     const pool = dialects[kind].poolFor(secret);
-    const inspect = async (address: string | undefined, store?: StoreInside): Promise<T> => {
+    const inspect = async (address: string | undefined, store?: Contents["store"]): Promise<T> => {
       const appIn = (schema: string | undefined): Promise<AppTables | undefined> =>
         findAppTables(pool, kind, schema, address);
       const app = await appIn(options.schema);
       if (app === undefined && store === undefined) {
-        throw new Failure([`${shown} has no tables of Cairn: check the URL, --schema and --table`]);
+        throw new Failure([
+          `${shown} has no data of Cairn: check the URL, --schema and --table. A copy without that data needs no command`,
+        ]);
       }
-      return work({
-        shown,
-        environment,
-        app,
-        store,
-        allApps: async () => Promise.all((await schemasWithHome(pool)).map(appIn)),
-      });
+      return work({ shown, environment, pool, app, store, appIn });
     };
     await using _ = { [Symbol.asyncDispose]: pool.end };
     if (kind === "mysql") {
@@ -146,7 +152,7 @@ async function withContents<T>(options: CopyOptions, work: (contents: Contents) 
   }
 }
 
-async function findStore(connected: Connected, pool: Pool): Promise<StoreInside | undefined> {
+async function findStore(connected: Connected, pool: Pool): Promise<Contents["store"]> {
   const { schema } = connected.database;
   const table = tableIn(connected.database);
   const store = new PostgresStore(table);
