@@ -15,10 +15,13 @@ const newShop = useShops();
 async function start() {
   const shop = await newShop();
   const open = (isPostgres ? onPostgres : onMysql) as typeof onPostgres;
-  const outbox: Outbox = (await open(shop.cairn.connection, shop.newPool(), { schema: shop.name })).outbox;
-  await outbox.bind("store");
+  const participant = await open(shop.cairn.connection, shop.newPool(), { schema: shop.name });
+  const outbox: Outbox = participant.outbox;
+  await participant.identity.load();
+  const { storeId } = participant.identity;
+  await outbox.bind(storeId);
   const claim = async (wanted: Partial<Wanted> = {}) => {
-    const got = await outbox.claim({ storeId: "store", most: 500, ...wanted });
+    const got = await outbox.claim({ storeId, most: 500, ...wanted });
     return { ...got, ids: got.rows.map(({ id }) => Number(id)) };
   };
   const add = (queue: string, count: number, options = "null", body = "n") =>
@@ -103,6 +106,13 @@ it("takes only rows that no earlier one holds up, names the first that it leaves
     numRuns: timesOf(30, 100, 1_000),
     seed: Number(process.env.SEED ?? 1),
   });
+});
+
+it("gives the outbox to no store that the database doesn't list, as after a truncation", async () => {
+  const { admin, outbox, claim } = await start();
+  await admin.query("delete from cairn_outbox_lock");
+  await outbox.bind("stale");
+  expect((await claim()).owner).toBeUndefined();
 });
 
 it("gives each lane an equal share, wherever its rows are", async () => {

@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { startCairn } from "../../../local/index.ts";
 import { watchWarnings } from "../../client/support/watch-warnings.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { callCairn, runCairn } from "../cli/cairn.ts";
 import { sqlAt, useDatabase } from "../postgres/rig.ts";
 import {
@@ -40,67 +41,69 @@ async function newProduction(waiting: readonly string[] = ["for Ann"]): Promise<
 
 const refusal = (text: string) => ({ code: 1, err: expect.stringContaining(text) });
 
-describe.each(KINDS)("with the name $name and the jobs $waiting", ({ name, other, waiting }) => {
-  beforeEach(() => runAs(name));
-  const itOnceInGate = name === undefined && waiting.length === 0 ? it : itInRelease;
+describe.each(isFull ? KINDS : KINDS.slice(0, 1))(
+  "with the name $name and the jobs $waiting",
+  ({ name, other, waiting }) => {
+    beforeEach(() => runAs(name));
 
-  itOnceInGate("holds a copy until `adopt` has emptied it, which is safe to repeat", async () => {
-    const production = await newProduction(waiting);
-    const staging = await newDatabase(production);
-    runAs(other);
-    await expectHeld(staging);
+    it("holds a copy until `adopt` has emptied it, which is safe to repeat", async () => {
+      const production = await newProduction(waiting);
+      const staging = await newDatabase(production);
+      runAs(other);
+      await expectHeld(staging);
 
-    expect(await adopt(production)).toMatchObject(refusal("nothing was deleted"));
-    expect(await say("adopt", staging)).toMatchObject(refusal("and 1 job in its outbox, and all queues"));
-    expect(await sqlAt(staging, "select from cairn.cairn_outbox")).toHaveLength(1);
-    expect(await adopt(staging)).toMatchObject(SUCCESS);
-    await leaveMails(staging, ["own"]);
-    expect(await adopt(staging)).toMatchObject({ ...SUCCESS, out: expect.stringContaining("nothing was deleted") });
-    await expectWork(staging, ["own"]);
-    runAs(name);
-    await expectWork(production, waiting);
-  });
-
-  itInRelease("runs a dump at once if it has a name, and otherwise after `resume`", async () => {
-    const [restored, warnings] = [await newDatabase(), watchWarnings()];
-    await dumpInto(await newProduction(waiting), restored);
-    if (name === undefined) {
-      await expectHeld(restored);
-      for (const _ of ["once", "again"]) expect(await say("resume", restored)).toMatchObject(SUCCESS);
-    } else expect(await adopt(restored)).toMatchObject(refusal("looks like the original"));
-
-    await expectWork(restored, name ? waiting : [...waiting, "from the copy"]);
-    expect(warnings.join().includes("has moved")).toBe(name !== undefined);
-  });
-
-  itInRelease("holds staging's program at production's URL if both have a name, and never production", async () => {
-    const production = await newProduction(waiting);
-    runAs(other);
-    if (name === undefined) return expectWork(production, waiting);
-    await expectHeld(production);
-    expect(await runCairn(["queues", "--database", production])).toMatchObject({
-      code: 2,
-      out: expect.stringContaining("belongs to another environment"),
+      expect(await adopt(production)).toMatchObject(refusal("nothing was deleted"));
+      expect(await say("adopt", staging)).toMatchObject(refusal("and 1 job in its outbox, and all queues"));
+      expect(await sqlAt(staging, "select from cairn.cairn_outbox")).toHaveLength(1);
+      expect(await adopt(staging)).toMatchObject(SUCCESS);
+      await leaveMails(staging, ["own"]);
+      expect(await adopt(staging)).toMatchObject({ ...SUCCESS, out: expect.stringContaining("nothing was deleted") });
+      await expectWork(staging, ["own"]);
+      runAs(name);
+      await expectWork(production, waiting);
     });
-    expect(await adopt(production)).toMatchObject(refusal('belongs to the environment "production"'));
-    runAs(name);
-    await expectWork(production, [...waiting, "from the copy"]);
-  });
 
-  itInRelease("starts empty after all tables were truncated under a running program", async () => {
-    const production = await newProduction(waiting);
-    const shop = await openShop(production);
-    const [{ names } = {}] = await sqlAt(
-      production,
-      "select string_agg(schemaname || '.' || tablename, ',') as names from pg_tables where schemaname like 'cairn%'",
-    );
-    // It can deadlock with the program's background work.
-    await vi.waitFor(() => sqlAt(production, `truncate ${names} restart identity`), 20_000);
-    await shop.db.recover();
-    await shop.stop();
-    await expectWork(production, []);
-  });
-});
+    itInRelease("runs a dump at once if it has a name, and otherwise after `resume`", async () => {
+      const [restored, warnings] = [await newDatabase(), watchWarnings()];
+      await dumpInto(await newProduction(waiting), restored);
+      if (name === undefined) {
+        await expectHeld(restored);
+        for (const _ of ["once", "again"]) expect(await say("resume", restored)).toMatchObject(SUCCESS);
+      } else expect(await adopt(restored)).toMatchObject(refusal("looks like the original"));
+
+      await expectWork(restored, name ? waiting : [...waiting, "from the copy"]);
+      expect(warnings.join().includes("has moved")).toBe(name !== undefined);
+    });
+
+    itInRelease("holds staging's program at production's URL if both have a name, and never production", async () => {
+      const production = await newProduction(waiting);
+      runAs(other);
+      if (name === undefined) return expectWork(production, waiting);
+      await expectHeld(production);
+      expect(await runCairn(["queues", "--database", production])).toMatchObject({
+        code: 2,
+        out: expect.stringContaining("belongs to another environment"),
+      });
+      expect(await adopt(production)).toMatchObject(refusal('belongs to the environment "production"'));
+      runAs(name);
+      await expectWork(production, [...waiting, "from the copy"]);
+    });
+
+    itInRelease("starts empty after all tables were truncated under a running program", async () => {
+      const production = await newProduction(waiting);
+      const shop = await openShop(production);
+      const [{ names } = {}] = await sqlAt(
+        production,
+        "select string_agg(schemaname || '.' || tablename, ',') as names from pg_tables where schemaname like 'cairn%'",
+      );
+      // It can deadlock with the program's background work.
+      await vi.waitFor(() => sqlAt(production, `truncate ${names} restart identity`), 20_000);
+      await shop.db.recover();
+      await shop.stop();
+      await expectWork(production, []);
+    });
+  },
+);
 
 it.each([[[]], [["seed"]]])(
   "runs the clone of a test's template with the jobs %j, but only in a test",
