@@ -48,7 +48,7 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
 
     await admin.query(`drop database ${name} ${kind === "postgres" ? "with (force)" : ""}`);
     await admin.query(`create database ${name}`);
-    await expectShown(service.baseUrl, `A relay can't use database "${name}"`);
+    await service.said("cannot use");
     await service.said("can use");
     await insert(database, ["2"], kind === "postgres" ? "cairn_outbox" : `${name}.cairn_outbox`);
     await service.arrived("1", "2");
