@@ -30,7 +30,7 @@ interface Options extends Readonly<Record<string, unknown>> {
 export function addDeclareCommand(program: CairnCommand): void {
   const command = serviceCommand(program, "declare <QUEUE>").explain(
     "Creates a queue, or gives it these settings.",
-    "It does what the client's declare() does. A setting that the last declaration named and this one omits gets its default.",
+    "It does what the client's declare() does. A setting that the last declaration named and this one omits gets its default, unless this one has no settings.",
   );
   for (const { flags, description } of SETTINGS) command.option(flags, description);
   command

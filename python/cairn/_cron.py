@@ -84,6 +84,9 @@ class Crons:
                 try:
                     self._service.call("PUT", self._path_of(key), timer)
                 except CairnError as error:
+                    # The consumer reports a missing queue, and `keep` sets the crons when it is there.
+                    if error.code == "not-found":
+                        return
                     if error.code != "invalid-argument":
                         raise
                     raise ValueError(f"the cron {key[len(_PREFIX) :]} is wrong: {error}") from None

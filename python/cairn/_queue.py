@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypeVar, Union, overload
 
@@ -9,7 +10,7 @@ from . import _outcomes
 from ._bodies import BodyType
 from ._cron import Crons
 from ._database import Database
-from ._errors import CairnError, log
+from ._errors import CairnError, log, warn_once
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, integer, row_of, short_text
 from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of, signature_of
@@ -53,7 +54,9 @@ class Queue(Generic[T]):
         self._database = database
         self._service = service
         self._body = body
-        self._settings = settings
+        # None removes a setting, except that a queue without dead letters is a choice.
+        self._removed = {key: None for key, one in (settings or {}).items() if one is None and key != "deadLetterQueue"}
+        self._settings = settings and {key: one for key, one in settings.items() if key not in self._removed}
         # Settings that nobody has asked for, and that only a new queue can get.
         self._if_new: dict[str, Any] = {}
         self._handling: Handling | None = None
@@ -216,31 +219,18 @@ class Queue(Generic[T]):
         """Creates the queue, or gives it any settings. A worker does this at its start, if its token has `manage`."""
         if self._settings is None:
             raise TypeError(f"the queue {self.name} has declare=False: declare it in the program that has its settings")
-        path, settings = f"/queues/{self.name}", {**self._settings, "declare": True}
-        # A declaration would reset what another program has declared.
-        if not self._settings:
-            return self._create(path)
+        path, settings = f"/queues/{self.name}", {**self._removed, **self._settings, "declare": True}
         try:
-            self._service.call("PATCH", path, {**self._if_new, **settings})
+            answer = self._service.call("PATCH", path, {**self._if_new, **settings})
         except CairnError as error:
             if error.code != "invalid-argument" or not self._if_new:
                 raise
-            self._service.call("PATCH", path, settings)
-            self._warn_of_other_settings()
-
-    def _create(self, path: str) -> None:
-        try:
-            self._service.call("PUT", path, self._if_new)
-        except CairnError as error:
-            # The queue exists with other settings, which the error names.
-            if error.code != "precondition-failed":
-                raise
-            if any(f"{name} is " in str(error) for name in self._if_new):
-                self._warn_of_other_settings()
-
-    def _warn_of_other_settings(self) -> None:
-        names = " and ".join(self._if_new)
-        log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
+            answer = self._service.call("PATCH", path, settings)
+            names = " and ".join(self._if_new)
+            log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
+        if "kept" in answer:
+            names = ", ".join(re.sub("[A-Z]", r"_\g<0>", name).lower() for name in answer["kept"])
+            warn_once(f"the queue {self.name} keeps its declared {names}: to remove one, give it the value None")
 
     def outcome(self, key: Any, wait_seconds: float = 20) -> _outcomes.Outcome:
         """Waits for the end of the key's newest job. Call it after your commit. Its value may have 16 KB.

@@ -7,6 +7,9 @@ without that header. The row is waiting, running, done, failed or cancelled, and
 A cancel only changes the row. A worker looks at it before it starts the job, and each second while that runs. The job's
 transaction marks the row as done unless it is cancelled, so the row's lock decides between a commit and a cancel.
 
+An id names one job, so a send takes over a row only if that is done, failed or expired. Cairn doesn't know the row, and
+can't say that a job has expired. So a waiting row has that time, after which it counts as failed.
+
 Progress has a row of its own. Above the isolation level "read committed", PostgreSQL would otherwise refuse the job's
 last update, because another transaction has changed that row.
 """
@@ -23,15 +26,18 @@ import traceback
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal
 
 from ._bodies import plain
 from ._database import Connection, Database, advising_on_outbox
-from ._errors import RetryLater, cut, log, reason_of
+from ._errors import Interrupted, RetryLater, cut, log, reason_of
 from ._job import RESULT_HEADER, Lease, worker_name
-from ._outbox import Row, as_json, put_result, short_text
+from ._outbox import HAS_EXPIRED, Row, as_json, put_result, short_text
 
 _KEPT_SECONDS = 7 * 86_400
+# A relay rounds a job's times up to seconds, and clocks differ.
+_EXPIRY_MARGIN_SECONDS = 5
 _VALUE_BYTES = 1024 * 1024
 _ERRORS_KEPT = 20
 _TRACEBACK_LENGTH = 16 * 1024
@@ -43,6 +49,8 @@ _DELETED_AT_ONCE = 1000
 # The tries in an outage don't count, because the row would then say "running" for a week.
 _TRIES = 30
 _COLUMNS = ("state", "job", "attempts", "worker", "started_at", "attempted_at", "finished_at", "value", "errors")
+# The generated id of a job without a row, which a dot tells from the others.
+_WITHOUT_ROW = re.compile(r"[\w.-]+:\.[\w-]{11}")
 
 _attempts = itertools.count()
 
@@ -66,32 +74,40 @@ class Result:
     reason: str | None
 
 
-def with_result(row: Row, job: dict[str, Any]) -> Row:
+def with_result(row: Row, job: dict[str, Any], queue_ttl_seconds: int | None) -> Row:
     """The same send, which also inserts the job's row. `job` has the `task`, and what else a reader needs."""
     options = json.loads(row.options)
-    # Cairn may merge such a job with another. Its row would then wait for ever, and its cancel would lose the other.
-    if "key" in options or "deduplicationId" in options:
-        return row
     options["headers"] = {**options.get("headers", {}), RESULT_HEADER: True}
-    result = _new_row(_key_of(options["messageId"]), job=as_json(job), seconds=options.get("delaySeconds", 0))
+    # The queue's limit would begin only when the job has left the outbox, which the row can't know.
+    if queue_ttl_seconds:
+        options["ttlSeconds"] = min(options.get("ttlSeconds", queue_ttl_seconds), queue_ttl_seconds)
+    delay = options.get("delaySeconds", 0)
+    if delay and "group" in options:
+        job = {**job, "holds_group_until": _now(delay)}
+    result = _new_row(_key_of(options["messageId"]), job=as_json(job), seconds=delay)
+    result["finished_at"] = _expiry_of(options, time.time())
     return row._replace(options=as_json(options), result=result)
 
 
 def read(db: Connection, job_id: Any) -> dict[str, Any] | None:
     """The row's columns, with their JSON decoded. Its times are microseconds since 1970."""
     table, key = f"{db.prefix}cairn_results", _key_of(job_id)
-    progress = f"coalesce(progress, (select progress from {table} where id = %(other)s))"
-    sql = f"select {', '.join(_COLUMNS)}, {progress} from {table} where id = %(id)s and expires_at > %(now)s"
+    derived = f"{HAS_EXPIRED}, coalesce(progress, (select progress from {table} where id = %(other)s))"
+    sql = f"select {', '.join(_COLUMNS)}, {derived} from {table} where id = %(id)s and expires_at > %(now)s"
     with advising_on_outbox():
         found = db.execute(sql, {"id": key, "other": _progress_key(key), "now": _now()})
     if found is None:
         return None
-    row = {name: _text(one) for name, one in zip((*_COLUMNS, "progress"), found)}
-    return {**row, **{name: json.loads(row[name] or "null") for name in ("job", "value", "errors", "progress")}}
+    row = {name: _text(one) for name, one in zip((*_COLUMNS, "has_expired", "progress"), found)}
+    row |= {name: json.loads(row[name] or "null") for name in ("job", "value", "errors", "progress")}
+    if row["has_expired"]:
+        expiry = {"reason": "the job has expired", **details_of(Interrupted("the job has expired"))}
+        return {**row, "state": "failed", "errors": [*(row["errors"] or []), expiry]}
+    return {**row, "finished_at": None} if row["state"] == "waiting" else row
 
 
 def result_of(db: Connection, job_id: Any) -> Result | None:
-    row = read(db, job_id)
+    row = _read_own(db, job_id)
     if row is None:
         return None
     end = row["value"] or (row["errors"] or [{}])[-1]
@@ -107,8 +123,25 @@ def result_of(db: Connection, job_id: Any) -> Result | None:
 
 
 def cancel(db: Connection, job_id: Any) -> Cancelled:
+    row = _read_own(db, job_id)
+    if row is not None and row["state"] == "waiting" and row["job"].get("holds_group_until", 0) > _now():
+        raise ValueError(
+            f"the job {job_id} was not cancelled, because it would still hold up its group until its delay ends: send"
+            " such a job with a key, and call its function's cancel(key)"
+        )
+    if row is not None and row["state"] == "failed":
+        return "too-late"
     state = _change(db, _key_of(job_id), "state in ('waiting', 'running')", state="cancelled", finished_at=_now())[0]
     return "none" if state is None else "cancelled" if state == "cancelled" else "too-late"
+
+
+def _read_own(db: Connection, job_id: Any) -> dict[str, Any] | None:
+    if _WITHOUT_ROW.fullmatch(str(job_id)):
+        raise ValueError(
+            f"the job {job_id} can't be found by its id: that needs keep_results=True, and a send without a key or a"
+            " deduplication_id. For a job with a key, call its function's outcome(key) or cancel(key)"
+        )
+    return read(db, job_id)
 
 
 def encoded(value: Any, most_bytes: int, encode: Callable[[Any], str]) -> dict[str, str]:
@@ -203,7 +236,11 @@ class ResultRow:
             self._lease.cancel()
 
     def _end(self, db: Connection, condition: str, state: str, **fields: Any) -> Any:
-        times = {"finished_at": None if state == "waiting" else _now(), "expires_at": _now(_KEPT_SECONDS)}
+        delivery = self._lease.delivery
+        # Python 3.10 takes no Z.
+        sent_at = datetime.fromisoformat(delivery["enqueuedAt"].replace("Z", "+00:00")).timestamp()
+        finished_at = _expiry_of(delivery, sent_at) if state == "waiting" else _now()
+        times = {"finished_at": finished_at, "expires_at": _now(_KEPT_SECONDS)}
         return _change(db, self._key, condition, state=state, progress=self._lease.progress, **times, **fields)[0]
 
     def _end_alone(self, tries: int, condition: str, state: str, **fields: Any) -> None:
@@ -270,6 +307,13 @@ def _new_row(key: str, job: str = "{}", progress: str | None = None, seconds: in
     """It has all columns, because it replaces the row of an earlier job with the same id."""
     own = {"id": key, "state": "waiting", "job": job, "attempts": 0, "progress": progress}
     return {**dict.fromkeys(_COLUMNS), **own, "expires_at": _now(seconds + _KEPT_SECONDS)}
+
+
+def _expiry_of(job: dict[str, Any], sent_at: float) -> int | None:
+    """A job's time to live begins when its delay has ended. One that an operator has retried has neither."""
+    if "ttlSeconds" not in job:
+        return None
+    return int((sent_at + job.get("delaySeconds", 0) + job["ttlSeconds"] + _EXPIRY_MARGIN_SECONDS) * 1_000_000)
 
 
 def _value_of(value: Any) -> str:

@@ -125,7 +125,9 @@ def test_the_environments_token_goes_only_to_the_environments_service(service, m
 def test_a_signer_sees_each_request_and_adds_its_headers(service):
     requests = []
     queue_of(sign=lambda request: requests.append(request) or {"Authorization": "signed"}).declare()
-    assert [(one.method, one.url, one.body) for one in requests] == [("PUT", f"{service.url}/queues/orders", b"{}")]
+    assert [(one.method, one.url, one.body) for one in requests] == [
+        ("PATCH", f"{service.url}/queues/orders", b'{"declare": true}')
+    ]
     assert service.calls[0].headers["Authorization"] == "signed"
     with pytest.raises(ConnectionError, match="could not be signed"):
         queue_of(sign=lambda request: 1 / 0).declare()

@@ -1,8 +1,10 @@
 """A job's row in the table of results: its state, progress and value by its id, and its cancel."""
 
 import asyncio
+import contextlib
 import itertools
 import threading
+from datetime import datetime, timezone
 
 import pytest
 from support import need, until
@@ -152,6 +154,105 @@ def test_a_job_waits_again_after_a_failure_and_after_a_drain(stage, service):
     assert stage.app.result(job).state == "waiting"
 
 
+@on(*ALL)
+def test_an_id_is_refused_until_its_job_is_done_or_has_failed(stage, service):
+    def run(tx, item):
+        stage.lib.write(tx, item)
+        assert item != "bad"
+
+    app, pick = stage.app, define(stage, tasks_of(stage), run, max_deliveries=1)
+    items = ("good", "bad", "cancelled")
+    ids = [pick.options(message_id=item).send_now(item) for item in items]
+    assert app.cancel("cancelled") == "cancelled"
+    with stage.lib.begin() as tx:
+        for one in ids:
+            with pytest.raises(ValueError, match=f"the message_id '{one}' belongs to a job"):
+                pick.options(message_id=one).send(*[tx][: tx is not None], "second")
+        stage.lib.write(tx, "caller")
+    finish(stage, service)
+    until(lambda: [app.result(one).state for one in ids] == ["done", "failed", "cancelled"])
+
+    for one in ids[:2]:
+        pick.options(message_id=one).send_now(f"{one} again")
+    assert app.result("bad") == cairn.Result("bad", "pick", "waiting", 0, None, None, None)
+    stage.relay()
+    service.until_ended("default")
+    assert sorted(stage.db.items()) == ["bad again", "caller", "good", "good again"]
+
+
+@on("psycopg-url", "sqlalchemy on mariadb", "django on mariadb")
+def test_only_one_of_several_senders_gets_an_id(stage):
+    pick, sent, start = define(stage, tasks_of(stage), stage.lib.write), [], threading.Barrier(4)
+    # With Django, this is a send outside any block.
+    send = "send_now" if stage.lib.database._passes_transaction else "send"
+
+    def send_all(_):
+        for number in range(10):
+            start.wait(60)
+            with contextlib.suppress(ValueError):
+                sent.append(getattr(pick.options(message_id=number), send)("tea"))
+
+    for thread in [stage.in_thread(send_all) for _ in range(4)]:
+        thread.join()
+    assert sorted(sent) == [str(number) for number in range(10)]
+    assert stage.db.query(f"select count(*) from {stage._prefix}cairn_outbox") == [(10,)]
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_a_cancel_that_would_leave_a_group_waiting_is_refused(stage, monkeypatch):
+    app, pick, now = stage.app, define(stage, tasks_of(stage), stage.lib.write), _results._now
+    options = ({"group": "g", "delay_seconds": 600}, {"group": "g"}, {"delay_seconds": 600})
+    both, *others = (pick.options(**one).send_now("tea") for one in options)
+    with pytest.raises(ValueError, match="would still hold up its group"):
+        app.cancel(both)
+    assert (app.result(both).state, list(map(app.cancel, others))) == ("waiting", ["cancelled"] * 2)
+    monkeypatch.setattr(_results, "_now", lambda later_seconds=0: now(later_seconds + 600))
+    assert app.cancel(both) == "cancelled"
+
+
+def test_a_call_raises_if_it_can_not_work_by_id(stage, service):
+    task = tasks_of(stage)
+    kept, plain = (
+        define(stage, task, stage.lib.write),
+        define(stage, task, stage.lib.write, name="a", keep_results=False),
+    )
+    for send in (kept.options(key=1), kept.options(deduplication_id=1), plain):
+        for call in (stage.app.result, stage.app.cancel):
+            with pytest.raises(ValueError, match="can't be found by its id"):
+                call(send.send_now("tea"))
+    job = kept.send_now("tea")
+    stage.relay()
+    for call in (kept.cancel, lambda key: kept.outcome(key, 0)):
+        with pytest.raises(ValueError, match="is a job's id, and not its key"):
+            call(job)
+    assert (kept.cancel(2), stage.app.result(job).state) == ("none", "waiting")
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_a_job_that_expires_has_failed_even_after_an_attempt(stage, service, monkeypatch):
+    def states_after(seconds):
+        with monkeypatch.context() as patch:
+            patch.setattr(_results, "_now", lambda later_seconds=0: now(later_seconds + seconds))
+            return [app.result(one).state for one in (tried, delayed, of_queue)]
+
+    app, now = stage.app, _results._now
+    task = tasks_of(stage, message_ttl_seconds=3000, retry_delay_seconds=9000)
+    pick = define(stage, task, lambda tx, item: 1 / 0)
+    tried = pick.options(ttl_seconds=1000).send_now("tea")
+    stage.relay()
+    service.jobs[0].fields["enqueuedAt"] = datetime.now(timezone.utc).isoformat()
+    worker = stage.work()
+    until(lambda: app.result(tried).reason)
+    worker.stop()
+    delayed, of_queue = pick.options(ttl_seconds=1000, delay_seconds=1000).send_now("tea"), pick.send_now("tea")
+    assert states_after(500) == ["waiting", "waiting", "waiting"]
+    assert states_after(1500) == ["failed", "waiting", "waiting"]
+    assert states_after(2500) == ["failed", "failed", "waiting"]
+    monkeypatch.setattr(_results, "_now", lambda later_seconds=0: now(later_seconds + 3500))
+    assert app.result(of_queue) == cairn.Result(of_queue, "pick", "failed", 0, None, None, "the job has expired")
+    assert app.cancel(of_queue) == "too-late"
+
+
 def test_other_jobs_need_no_table(stage, service):
     task = stage.app.tasks()
     plain = define(stage, task, stage.lib.write, name="plain")
@@ -201,7 +302,7 @@ def test_a_row_and_a_cancel_are_part_of_the_transaction_and_the_kit_knows_them(s
 def test_an_async_send_has_a_row(new_stage, driver):
     need(driver)
     stage = new_stage("psycopg" if driver == "psycopg" else "sqlalchemy")
-    pick = define(stage, tasks_of(stage), stage.lib.write)
+    pick = define(stage, tasks_of(stage), stage.lib.write).options(message_id="tea-1")
 
     async def send():
         if driver == "psycopg":
@@ -209,12 +310,15 @@ def test_an_async_send_has_a_row(new_stage, driver):
                 return await pick.asend(tx, "tea")
         url = stage.db.url.replace("postgresql:", "postgresql+asyncpg:")
         engine = need("sqlalchemy.ext.asyncio").create_async_engine(url)
-        async with engine.begin() as tx:
-            job = await pick.asend(tx, "tea")
-        await engine.dispose()
-        return job
+        try:
+            async with engine.begin() as tx:
+                return await pick.asend(tx, "tea")
+        finally:
+            await engine.dispose()
 
     job = asyncio.run(send())
+    with pytest.raises(ValueError, match="belongs to a job"):
+        asyncio.run(send())
     assert asyncio.run(stage.app.aresult(job)).state == "waiting"
     with pytest.raises(TypeError, match="this call (can join only|needs your transaction's AsyncSession)"):
         asyncio.run(stage.app.acancel(job, "no transaction"))

@@ -1,6 +1,6 @@
 /** Reads, describes and runs timers, for the command and the console. It also runs in a browser. */
 
-import type { Enqueued, KeyedMessages, Timer, TimerPage } from "../../client/src/api.ts";
+import type { Cancelled, Enqueued, KeyedMessages, Timer, TimerPage } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
 import { LIFETIME_SECONDS_MAX } from "../domain/limits.ts";
 import { TIMER_HEADER, timerHeaders } from "../domain/timer.ts";
@@ -49,6 +49,14 @@ export const sentLine = ({ messageId, duplicate }: Sent): string =>
   duplicate
     ? `Not sent: the job ${messageId} has the same key, and still waits.`
     : `Sent the job ${messageId}. The schedule is unchanged.`;
+
+/** Follows the sentence which says that a timer is cancelled. */
+export const whetherItReturns = ({ returns }: Cancelled): string => {
+  if (returns === undefined) return "";
+  return returns
+    ? " It returns within a minute while a Python worker has it: remove it from that worker's code, or pause the queue."
+    : " It returns only if a program or a deployment sets it again, as a program may do at each start.";
+};
 
 /** A final job without a timeout is listed as due at the end of a timer's longest life, which would only confuse. */
 export const hasDueTime = ({ dueAt, afterCohort }: Timer, nowMs: number): boolean =>

@@ -1,6 +1,9 @@
 /**
  * What a declaration does to a queue's settings. It owns only those that it names, so that operators and other programs can set the
  * others. The queue remembers their names, because a setting that the next declaration leaves out returns to its default.
+ *
+ * A declaration without settings may be that of a sender, which only needs the queue to exist. So it leaves nothing out, and removes
+ * only the settings for which it gives null.
  */
 import { DEAD_LETTERS_SUFFIX, NAME_LENGTH } from "./limits.ts";
 import { unusedSettings } from "./optional-settings.ts";
@@ -19,10 +22,10 @@ export const defaultDeadLetters = (name: string): { deadLetterQueue: string | nu
   return { deadLetterQueue, groupsWait: deadLetterQueue !== null };
 };
 
-/** Sorted. */
+/** Sorted. Null removes a setting, except that a queue without a dead-letter queue is a choice. */
 export const namesIn = (given: SettingsChanges): readonly string[] =>
   Object.entries(given)
-    .flatMap(([name, value]) => (value === undefined ? [] : name))
+    .flatMap(([name, value]) => (value === undefined || (value === null && name !== "deadLetterQueue") ? [] : name))
     .toSorted();
 
 /** A queue can't lose the others. Nor does a declaration end a pause, or a subscription that may have another owner. */
@@ -46,10 +49,15 @@ export const resetsOf = (
     : resets;
 };
 
-/** It neither resumes the queue, nor lowers the partitions to which it has grown. */
-export const declaredChanges = (queue: Queue, given: SettingsChanges): SettingsChanges => {
+/** The declared settings that differ from their defaults, and that a declaration can remove. */
+export const keptBy = (queue: Queue): readonly string[] =>
+  Object.entries(resetsOf(queue, queue.named ?? [], {}))
+    .filter(([name, usual]) => queue.named?.includes(name) && (Reflect.get(queue.settings, name) ?? usual) !== usual)
+    .map(([name]) => name);
+
+/** It neither resumes the queue, nor lowers the partitions to which it has grown. `named`: what is declared afterwards. */
+export const declaredChanges = (queue: Queue, given: SettingsChanges, named: readonly string[]): SettingsChanges => {
   const { partitions = 1, paused, push } = given;
-  const named = namesIn(given);
   const omitted = queue.named?.filter((name) => !named.includes(name)) ?? [];
   return {
     ...resetsOf(queue, omitted, given),

@@ -43,8 +43,6 @@ export interface Refusal {
   readonly xa?: string;
   /** Only with `unavailable`: for how long a prepared branch has held the timer's key. */
   readonly heldForMs?: number;
-  /** Only with the `not-found` of an acquire: whether the store still has the record of that queue's deletion. */
-  readonly recentlyDeleted?: boolean;
 }
 
 /** Refuses with a code that has no further fields. For the others see `refuseFields` and `branch-verbs.ts`. */

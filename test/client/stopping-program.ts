@@ -95,7 +95,9 @@ const ways = {
     await consumer.done;
   },
   async "the failure of a consumer"() {
-    await cairn.queue(`${name}-missing`).consume(ignore, options).done.catch(ignore);
+    // Cairn refuses such a lease.
+    const refused = { ...options, leaseSeconds: 1_000_000 };
+    await cairn.queue(`${name}-empty`).consume(ignore, refused).done.catch(ignore);
     await outage();
   },
   async "leaving deliveries() while a lease is renewed"() {

@@ -42,7 +42,7 @@ const rows: Readonly<Record<ProblemCode, Row>> = {
 const RETRY_AFTER_SECONDS = 1;
 
 export const problemOf = (refusal: Omit<Refusal, "refusal"> & { readonly refusal: ProblemCode }) => {
-  const { refusal: code, detail, state, errors, heldForMs, recentlyDeleted } = refusal;
+  const { refusal: code, detail, state, errors, heldForMs } = refusal;
   const { status, title, amqp, retryable = false, ...row } = rows[code];
   const type = `https://cairn.dev/problems/${code}`;
   // Most holds end within milliseconds.
@@ -55,20 +55,7 @@ export const problemOf = (refusal: Omit<Refusal, "refusal"> & { readonly refusal
       ...(retryable && { "retry-after": String(isBrief ? 0 : RETRY_AFTER_SECONDS) }),
     },
     // Leaves out what is undefined.
-    body: JSON.stringify({
-      type,
-      title,
-      status,
-      code,
-      amqp,
-      xa,
-      state,
-      retryable,
-      detail,
-      errors,
-      heldForMs,
-      recentlyDeleted,
-    }),
+    body: JSON.stringify({ type, title, status, code, amqp, xa, state, retryable, detail, errors, heldForMs }),
   };
 };
 

@@ -257,30 +257,20 @@ describe("consuming", () => {
     await expect.poll(() => seen).toEqual([100, 100]);
   });
 
-  it("ends with the reason when the queue is gone", async () => {
-    const stopping = new AbortController();
-    const consumer = connect()
-      .queue("gone")
-      .consume(() => {}, { ...quick, signal: stopping.signal });
-
-    await expect(consumer.done).rejects.toThrow("queue gone does not exist");
-    // Vitest fails on an unhandled rejection.
-    stopping.abort();
-  });
-
-  it("reports that its queue was deleted, and rejects only for those who await its end", async () => {
+  it.each(["is missing at its start", "was deleted"])("waits for a queue that %s, and says so once", async (when) => {
     const queue = connect().queue(newName());
-    await queue.declare();
-    await queue.send("last");
-    const onError = vi.fn();
-    const consumer = queue.consume(() => {}, { ...quick, onError });
-    await expect.poll(() => queue.stats()).toMatchObject({ available: 0, leased: 0 });
-    await queue.delete();
+    const [handled, onError] = [[] as unknown[], vi.fn()];
+    if (when === "was deleted") await queue.declare().then(() => queue.send("first"));
+    await using _consumer = queue.consume(({ body }) => void handled.push(body), { ...quick, onError });
+    if (when === "was deleted") {
+      await expect.poll(() => queue.stats()).toMatchObject({ available: 0, leased: 0 });
+      await queue.delete();
+    }
+    await expect.poll(() => String(onError.mock.lastCall)).toContain(`queue ${queue.name} is missing`);
 
-    // Vitest fails on an unhandled rejection.
-    await expect.poll(() => String(onError.mock.lastCall)).toContain(`queue ${queue.name} was deleted`);
-    await consumer.stop();
-    await expect(consumer.done).rejects.toMatchObject({ code: "not-found" });
+    await queue.declare().then(() => queue.send("next"));
+    await expect.poll(() => handled.at(-1)).toBe("next");
+    expect(onError).toHaveBeenCalledOnce();
   });
 
   it("waits while the service runs on another store, and goes on when the right one is back", async () => {
@@ -288,9 +278,6 @@ describe("consuming", () => {
     const [queue, other] = [connect().queue(name), await startCairn()];
     stops.push(other.stop);
     await queue.declare();
-    // The deletion of a queue with a longer name says nothing about this one.
-    const longer = new Cairn({ url: other.url }).queue(`${name}-2`);
-    await longer.declare().then(() => longer.delete());
     const { fetch } = globalThis;
     let [isWrong, refusals] = [false, 0];
     intercept(({ path, body, headers }) => {
@@ -309,24 +296,27 @@ describe("consuming", () => {
     await queue.send("second");
 
     await expect.poll(() => handled).toEqual(["first", "second"]);
-    expect(String(onError.mock.calls[0])).toContain(`queue ${name} is missing, and Cairn knows of no recent deletion`);
+    expect(onError.mock.calls.map(String)).toEqual([expect.stringContaining(`queue ${name} is missing`)]);
   });
 
-  it("waits for its handlers when the queue is deleted", async () => {
+  it("waits for its handlers when it stops after its queue was deleted", async () => {
     const queue = connect().queue(newName());
     await queue.declare();
     await queue.send("last");
+    const { promise: isMissing, resolve: onError } = Promise.withResolvers<unknown>();
     let isHandled = false;
     const consumer = queue.consume(
       async () => {
         await fetch(`${service.baseUrl}/queues/${queue.name}`, { method: "DELETE" });
-        await new Promise((resolve) => setTimeout(resolve, 1_000));
+        await isMissing;
+        await new Promise((resolve) => setTimeout(resolve, 100));
         isHandled = true;
       },
-      { ...quick, waitSeconds: 0, concurrency: 2 },
+      { ...quick, waitSeconds: 0, concurrency: 2, onError },
     );
 
-    await expect(consumer.done).rejects.toThrow("does not exist");
+    await isMissing;
+    await consumer.stop();
     expect(isHandled).toBe(true);
   });
 });

@@ -13,7 +13,6 @@ export interface Problem {
   readonly retryable: boolean;
   readonly detail: string;
   readonly heldForMs?: number;
-  readonly recentlyDeleted?: boolean;
   readonly errors?: readonly { readonly path: string; readonly message: string }[];
 }
 
@@ -73,7 +72,6 @@ const knownFields = [
   "detail",
   "errors",
   "heldForMs",
-  "recentlyDeleted",
 ];
 
 /** Words that would tell a caller what the product is made of: stack frames, tables, SDK names. */

@@ -89,3 +89,14 @@ it("shows which transaction holds a timer, and what its decision would do", asyn
   expect((await cairn("timer", "show", "held", "a")).out).toMatch(/held by a transaction.*cairn.* in-doubt 1\.aa\./s);
   expect((await cairn("in-doubt", "1.aa.")).out).toMatch(/cancels 1 timer of held.*releases 1 timer of held/s);
 });
+
+it("says whether a cancelled cron will return", async () => {
+  const { queue } = await queueAndConnection("crons");
+  await queue.schedule("plain", 1, { cron: "@yearly" });
+  await queue.schedule("kept", 1, { cron: "@yearly", headers: { "cairn-cron": "digest" } });
+
+  expect((await cairn("timer", "cancel", "crons", "plain")).out).toContain(
+    "is cancelled. It returns only if a program",
+  );
+  expect((await cairn("timer", "cancel", "crons", "kept")).out).toContain("is cancelled. It returns within a minute");
+});
