@@ -16,6 +16,7 @@ from cairn import _results
 from cairn.testing import run_jobs, sent_jobs
 
 ALL = ("psycopg", "sqlalchemy", "django", "sqlalchemy on mariadb", "django on mariadb")
+MYSQL = pytest.param("sqlalchemy on mysql", marks=pytest.mark.nightly)
 
 
 @pytest.fixture(autouse=True)
@@ -154,7 +155,7 @@ def test_a_job_waits_again_after_a_failure_and_after_a_drain(stage, service):
     assert stage.app.result(job).state == "waiting"
 
 
-@on(*ALL)
+@on(*ALL, MYSQL)
 def test_an_id_is_refused_until_its_job_is_done_or_has_failed(stage, service):
     def run(tx, item):
         stage.lib.write(tx, item)
@@ -180,7 +181,7 @@ def test_an_id_is_refused_until_its_job_is_done_or_has_failed(stage, service):
     assert sorted(stage.db.items()) == ["bad again", "caller", "good", "good again"]
 
 
-@on("psycopg-url", "sqlalchemy on mariadb", "django on mariadb")
+@on("psycopg-url", "sqlalchemy on mariadb", "django on mariadb", MYSQL)
 def test_only_one_of_several_senders_gets_an_id(stage):
     pick, sent, start = define(stage, tasks_of(stage), stage.lib.write), [], threading.Barrier(4)
     # With Django, this is a send outside any block.
