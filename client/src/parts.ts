@@ -14,7 +14,10 @@ import { isInWorkers, newSetOfRequest } from "./platform.ts";
 import { endsWithin } from "./waiting.ts";
 
 export interface Stoppable {
-  stop(options: { readonly withinMs: number }): Promise<unknown>;
+  /** Without `withinMs`, a consumer lets its handlers without a transaction finish. */
+  stop(options: { readonly withinMs?: number }): Promise<unknown>;
+  /** Of a `db`. Resolves if its database takes writes. */
+  probeDatabase?(): Promise<unknown>;
 }
 
 /** A database's redo log, as consumers without a transaction use it. */
@@ -23,6 +26,9 @@ export interface FinishedLog {
   /** Writes what is waiting. Never rejects. */
   flush(): Promise<void>;
 }
+
+/** For handing over what the last handlers have sent, if they have used up the default time of `stop`. */
+const LAST_CALLS_MS = 3_000;
 
 export class Parts {
   /** Each removes itself when it has ended. */
@@ -56,6 +62,10 @@ export class Parts {
     return () => void this.#databases.delete(held);
   }
 
+  probeDatabases(): Promise<unknown> {
+    return Promise.all([...this.#databases].map((held) => held.deref()?.probeDatabase?.()));
+  }
+
   /** `stop` waits for this work. The result has its error. A second listener would hide the caller from `refuseInTransaction`. */
   during<R>(work: Promise<R>): Promise<R> {
     this.#work.add(work);
@@ -68,17 +78,16 @@ export class Parts {
   }
 
   /** Each step gets the time that the earlier ones have left. */
-  async stop(withinMs: number): Promise<void> {
-    const endMs = performance.now() + withinMs;
+  async stop(withinMs: number, isDefault = false): Promise<void> {
+    let endMs = performance.now() + withinMs;
     const leftMs = (): number => Math.max(0, endMs - performance.now());
-    // A consumer that has failed says so by its `done`.
-    const stopAll = (all: readonly (Stoppable | undefined)[]): Promise<unknown> =>
-      Promise.allSettled(all.map((one) => one?.stop({ withinMs: leftMs() })));
     if (this.isRunning) this.#state = "stopping";
-    await stopAll([...this.consumers]);
+    // A consumer that has failed says so by its `done`.
+    await Promise.allSettled([...this.consumers].map((one) => one.stop(isDefault ? {} : { withinMs })));
+    if (isDefault) endMs = Math.max(endMs, performance.now() + LAST_CALLS_MS);
     if (!this.isStopped) this.#state = "closing";
     await endsWithin(leftMs(), Promise.allSettled(this.#work));
-    await stopAll([...this.#databases].map((held) => held.deref()));
+    await Promise.allSettled([...this.#databases].map((held) => held.deref()?.stop({ withinMs: leftMs() })));
     this.#state = "stopped";
     // Plain calls could begin until now.
     await endsWithin(leftMs(), Promise.allSettled(this.#work));

@@ -1,8 +1,10 @@
 // tags: nightly nightly-on-mariadb
 /** With OpenTelemetry's own API and SDK. */
+import { once } from "node:events";
 import { context, propagation, type Span, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { afterAll, beforeEach, expect, it } from "vitest";
+import type { Message } from "../../client/src/index.ts";
 import { RetryLater } from "../../client/src/index.ts";
 import type { Transactions } from "../../client/src/postgres.ts";
 import { type Bench, handlerKinds, ormKinds, useBenches } from "./support/benches.ts";
@@ -130,13 +132,13 @@ it("in the span of an invocation, a pushed message's span is a child of that, an
 
 it("a failure and a timeout are errors of the span, and RetryLater is none", async () => {
   const bench = await newBench("queue: consume");
-  const work: Record<string, () => unknown> = {
+  const work: Record<string, (message: Message) => unknown> = {
     fails: () => Promise.reject(new RangeError("no milk")),
-    hangs: () => new Promise(() => {}),
+    hangs: ({ signal }) => once(signal, "abort"),
     waits: () => Promise.reject(new RetryLater(900)),
   };
   await bench.queue.sendAll(Object.keys(work).map((body) => ({ body, messageId: body })));
-  bench.start(({ body }) => work[body]?.(), { handlerTimeoutSeconds: 0.1 });
+  bench.start((message) => work[message.body]?.(message), { handlerTimeoutSeconds: 0.1 });
 
   expect(await spanOf("fails")).toMatchObject({
     status: { code: SpanStatusCode.ERROR, message: "no milk" },

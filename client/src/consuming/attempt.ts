@@ -2,11 +2,15 @@
  * An attempt calls the user's code for some messages, and waits for it. After an interruption, it waits only for as long as the table
  * in `interruptions.ts` says. A batch without a transaction counts as interrupted only if all its messages are, because the handler
  * can still finish the others.
+ *
+ * A call without a transaction is unguarded: nothing can undo its work, so its job must not run beside it. It keeps the job past its time
+ * limit, and if the job is taken from it, the process doesn't start that job again until the call has ended.
  */
 
+import { sharedByCopies } from "../brand.ts";
 import { asMember } from "../cohorts/members.ts";
-import { HandlerTimeoutError } from "../errors.ts";
-import { handledMessages, type Message } from "../message.ts";
+import { decisionIn, HandlerTimeoutError, RetryLater } from "../errors.ts";
+import { handledMessages, type Message, watchedSignals } from "../message.ts";
 import { unref } from "../platform.ts";
 import { jobNameOf } from "../print-error.ts";
 import { noteValues } from "../results.ts";
@@ -20,10 +24,19 @@ import { noteEvidence } from "./outages.ts";
 
 interface Rules {
   readonly timeoutSeconds: number | undefined;
+  /** Infinite in a pushed function, which doesn't know its leases. Its own deadline limits each wait. */
   readonly leaseMs: number;
   /** The messages share a transaction, which an interruption of any of them rolls back. */
   readonly hasTransaction: boolean;
 }
+
+/** How long a job waits whose earlier handler still runs. */
+const STILL_RUNNING_SECONDS = 5;
+/** How long an unguarded call gets to heed its time limit, before it is reported. */
+const HEEDING_MS = 1_000;
+
+/** Those that run in this process, by job. */
+const unguardedCalls = sharedByCopies("unguardedCalls", new Map<string, Promise<unknown>>());
 
 export class Attempt {
   /** The user's handler has seen the messages. */
@@ -37,8 +50,9 @@ export class Attempt {
   readonly #report: Report;
   readonly #givenUp = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
-  /** The calls of a long job share its timeout. The time between them doesn't count. */
-  #spentMs = 0;
+  #hasBegunUnguarded = false;
+  /** An unguarded call runs past its time limit. */
+  #isOverdue = false;
 
   constructor(items: readonly Item<unknown>[], rules: Rules, report: Report) {
     this.#items = items;
@@ -48,6 +62,11 @@ export class Attempt {
       leased.attempt = this;
       handledMessages.set(message.deliveryId, message);
     }
+  }
+
+  /** A new attempt would repeat its work, so `stop` waits for it by default. That includes its last step. */
+  get mustFinish(): boolean {
+    return this.#hasBegunUnguarded && !this.#isOverdue && this.interrupted === undefined;
   }
 
   /** Waits for the work, which uses `call`, and for the user's code. After an interruption, it fails with that and not with their errors. */
@@ -69,33 +88,36 @@ export class Attempt {
     const messages = this.#items.map(({ message }) => message);
     for (const { signal } of messages) signal.throwIfAborted();
     this.hasStarted = true;
+    this.#hasBegunUnguarded ||= kind === "unguarded";
     const first = messages[0] as Message;
-    const { timeoutSeconds = kind === "long" ? undefined : HANDLER_TIMEOUT_SECONDS } = this.#rules;
-    if (kind === "connected" || (kind === "long" && timeoutSeconds === undefined)) {
-      const { seconds, text } = SLOW_CALLS[kind];
-      const warn = (): void => {
-        if (first.signal.aborted) return;
-        const job = `. ${messages.length > 1 ? "Its batch begins with" : "It has"} the job ${jobNameOf(first)}`;
-        warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${first.queue} ${text}`, job);
-      };
-      this.#after(seconds * 1_000 - this.#spentMs, warn);
+    const jobs = kind === "unguarded" ? this.#items.map(jobOf) : [];
+    for (const job of jobs) {
+      while (unguardedCalls.has(job)) {
+        if (Number.isFinite(this.#rules.leaseMs)) throw new RetryLater(STILL_RUNNING_SECONDS);
+        // A function may be frozen between its events, so the earlier call can only end during this one.
+        await unlessAborted(first.signal, Promise.allSettled([unguardedCalls.get(job)]));
+      }
     }
-    if (timeoutSeconds !== undefined) {
-      const timeOut = (): void => this.interrupt("timeout", new HandlerTimeoutError(timeoutSeconds));
-      this.#after(timeoutSeconds * 1_000 - this.#spentMs, timeOut);
-    }
-    const startMs = performance.now();
+    let returned: unknown;
     try {
-      this.running = Promise.resolve(asMember(messages, handler));
-      noteValues(messages, await this.running);
-    } catch (error) {
+      this.running = asMember(messages, async () => {
+        this.#watchTime(first, kind);
+        return handler();
+      });
+      for (const job of jobs) unguardedCalls.set(job, this.running);
+      returned = await this.running;
+    } catch (thrown) {
+      const error = decisionIn(thrown, () => messages.length === 1 && this.#report(thrown, first));
       noteEvidence(error, false);
       throw error;
     } finally {
       this.running = undefined;
-      this.#spentMs += performance.now() - startMs;
+      this.#isOverdue = false;
+      for (const job of jobs) unguardedCalls.delete(job);
       for (const timer of this.#timers.splice(0)) clearTimeout(timer);
     }
+    if (kind === "unguarded") this.interrupted?.message.signal.throwIfAborted();
+    noteValues(messages, returned);
   }
 
   /** Interrupts all messages. Call it only before the prepare: from then on, the commit record decides. */
@@ -123,11 +145,60 @@ export class Attempt {
     else this.#after(patience * this.#rules.leaseMs, giveUp);
   }
 
+  #watchTime(first: Message, kind: CallKind | undefined): void {
+    const { timeoutSeconds: seconds = kind === "unguarded" ? undefined : HANDLER_TIMEOUT_SECONDS } = this.#rules;
+    if (kind === "connected" || (kind === "unguarded" && seconds === undefined)) {
+      const warn = (): void => {
+        if (first.signal.aborted) return;
+        const job = `. ${this.#items.length > 1 ? "Its batch begins with" : "It has"} the job ${jobNameOf(first)}`;
+        warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${first.queue} ${SLOW_CALLS[kind].text}`, job);
+      };
+      this.#after(SLOW_CALLS[kind].seconds * 1_000, warn);
+    }
+    if (seconds === undefined) return;
+    if (kind === "unguarded") this.#limitUnguarded(seconds, { ...first });
+    else this.#after(seconds * 1_000, () => this.interrupt("timeout", new HandlerTimeoutError(seconds)));
+  }
+
+  /**
+   * A handler that has read `message.signal` may return early, with its work half done, so its attempt fails at the limit. Any other
+   * returns only when it is done, and that counts, however late. So the signal aborts only once the handler has read it.
+   */
+  #limitUnguarded(seconds: number, copyForReport: Message): void {
+    let hasReadSignal = false;
+    const abortIfDue = (): void => {
+      if (hasReadSignal && this.#isOverdue && !this.interrupted)
+        this.interrupt("overdue", new HandlerTimeoutError(seconds));
+    };
+    for (const { message, leased } of this.#items) {
+      watchedSignals.set(message, leased.lost.signal);
+      const get = (): AbortSignal => {
+        hasReadSignal = true;
+        abortIfDue();
+        return leased.lost.signal;
+      };
+      Object.defineProperty(message, "signal", { get });
+    }
+    this.#after(seconds * 1_000, () => {
+      this.#isOverdue = true;
+      abortIfDue();
+      this.#after(HEEDING_MS, () => this.#report(keepsItsJob(seconds), copyForReport));
+    });
+  }
+
   /** A handler that was left running must not keep the process alive. */
   #after(ms: number, act: () => void): void {
-    if (ms <= LONGEST_TIMER_MS) this.#timers.push(unref(setTimeout(act, Math.max(ms, 0))));
+    if (ms <= LONGEST_TIMER_MS) this.#timers.push(unref(setTimeout(act, ms)));
   }
 }
+
+const jobOf = ({ leased: { form }, message }: Item<unknown>): string =>
+  `${message.queue} ${form.identity ?? form.sequence}`;
+
+const keepsItsJob = (seconds: number): Error =>
+  new Error(
+    `the handler has run for more than ${seconds} s without a transaction, so it keeps its job until it returns: pass message.signal to its slow calls, or raise handlerTimeoutSeconds`,
+  );
 
 const rolledBackWith = (messageId: string): Error =>
   new Error(

@@ -11,14 +11,14 @@ interface Leased {
   readonly lost: { readonly signal: AbortSignal };
 }
 
-/** `long`: either function of a long job. `connected`: any other handler that has a connection of the pool. */
-export type CallKind = "long" | "connected";
+/** `unguarded`: a handler without a transaction. `connected`: one that has a connection of the pool, unless it is a last step. */
+export type CallKind = "unguarded" | "connected";
 
-/** When a call of each kind gets a warning. A long job has no timeout: if it ignored its signal, its attempts would run side by side. */
+/** When a call of each kind gets a warning. An unguarded one has no timeout by default, because a new attempt would repeat its work. */
 export const SLOW_CALLS: Readonly<Record<CallKind, { readonly seconds: number; readonly text: string }>> = {
-  long: {
+  unguarded: {
     seconds: HANDLER_TIMEOUT_SECONDS,
-    text: "has run for 15 minutes, and long jobs have no time limit. If it may hang, set handlerTimeoutSeconds, and pass message.signal to its slow calls",
+    text: "has run for 15 minutes, and has no time limit, because it has no transaction. If it may hang, set handlerTimeoutSeconds, and pass message.signal to its slow calls",
   },
   connected: {
     seconds: 10,

@@ -15,10 +15,10 @@ import { Controls, type HandlerControls } from "./controls.ts";
 import { hasLease, INTERRUPTIONS } from "./interruptions.ts";
 import type { Leased } from "./leases.ts";
 import { type Excuse, Outages, type Watched } from "./outages.ts";
+import type { Read } from "./reading.ts";
 
-export interface Item<T> {
+export interface Item<T> extends Read<T> {
   readonly leased: Leased;
-  readonly message: Message<T>;
   /** This is the last delivery that the consumer's `maxDeliveries` allows. */
   readonly isLast: boolean;
 }
@@ -57,9 +57,9 @@ export class Failures<T> {
   /** Why last deliveries have failed, by sequence. If a COMMIT fails, the rollback returns its message before it can be rejected. */
   readonly #lastReasons = new Map<string, string>();
 
-  constructor(controls: HandlerControls<T>, database: Watched | undefined) {
+  constructor(controls: HandlerControls<T>, database: Watched | undefined, probeOthers?: () => Promise<unknown>) {
     this.controls = new Controls(controls);
-    this.outages = new Outages(database);
+    this.outages = new Outages(database, probeOthers);
   }
 
   /** A message that has failed before must not take a batch with it. */

@@ -18,6 +18,8 @@ const UNTIL_IT_ENDS = Number.POSITIVE_INFINITY;
 
 const TABLE = {
   timeout: { keepsLease: true, patience: 0 },
+  /** The time limit of a handler without a transaction. */
+  overdue: { keepsLease: true, patience: UNTIL_IT_ENDS },
   cancel: { keepsLease: false, patience: 1 },
   "lost lease": { keepsLease: false, patience: 1 },
   /** Another message of its transaction was cancelled, or has lost its lease. */

@@ -48,7 +48,7 @@ export const beforeTransaction =
     let step: (tx: Tx) => unknown;
     await call(async () => {
       step = asStep(await handler(message));
-    }, "long");
+    }, "unguarded");
     const plan = { ...options, accepted: messages, signal, redeliveryAfter, refill, retries: CONFLICT_RETRIES };
     let untilMs: number | undefined;
     let isUnchanged: (() => boolean) | undefined;
@@ -63,7 +63,7 @@ export const beforeTransaction =
           return Promise.reject(error);
         }
         isUnchanged ??= watchContents(message);
-        running = call(async () => new Map([[message, await step(tx)]]), "long");
+        running = call(async () => new Map([[message, await step(tx)]]));
         return running;
       };
       // The signal must survive a lost connection, because it belongs to the whole job.

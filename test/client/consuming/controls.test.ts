@@ -32,7 +32,7 @@ function drawAlways(random: number): void {
 
 describe("handlerTimeoutSeconds", () => {
   it("aborts the signal, frees the slot, and counts as a failure", () =>
-    forEach(some(handlerKinds, 0), {}, async (bench) => {
+    forEach(some(databaseKinds, 0), {}, async (bench) => {
       const [hanging, signals] = [hang(), [] as AbortSignal[]];
       await bench.send(["hang"]);
       bench.start(
@@ -196,12 +196,12 @@ describe("RetryLater", () => {
     await bench.expectEnd("a");
   });
 
-  it("takes the nearest delay that the service takes, and refuses what is none", () => {
+  it("takes the nearest delay that the service takes, and refuses only an object", () => {
     expect([0, 1.5, "30", 43_200].map((given) => new RetryLater(given as number).seconds)).toEqual([0, 2, 30, 43_200]);
-    expect(new RetryLater(-1.5).seconds).toBe(0);
-    for (const wrong of [Number.NaN, undefined, null, new Date()]) {
-      expect(() => new RetryLater(wrong as never)).toThrow("the delay of RetryLater must be a number of seconds");
-    }
+    const delaysOf = (...all: unknown[]) => all.map((given) => new RetryLater(given as number).seconds);
+    expect(delaysOf(-1.5, "-3", 86_400, "86400", Number.POSITIVE_INFINITY)).toEqual([0, 0, 43_200, 43_200, 43_200]);
+    expect(delaysOf(Number.NaN, undefined, null, "", "Wed, 21 Oct 2026 07:28:00 GMT")).toEqual(Array(5).fill(60));
+    expect(() => delaysOf(new Date())).toThrow("the delay of RetryLater must be a number of seconds");
   });
 });
 

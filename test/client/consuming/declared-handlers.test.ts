@@ -6,7 +6,7 @@ import { fromPrisma } from "../../../client/src/databases/postgres/adapters/pris
 import { PoolLimit } from "../../../client/src/databases/sql/pool-limit.ts";
 import { Cairn, type Message, outsideTransaction, Reject } from "../../../client/src/index.ts";
 import { nextTurn } from "../../../client/src/waiting.ts";
-import { handlerKinds, hang, longKinds, some, useBenches } from "../support/benches.ts";
+import { databaseKinds, hang, longKinds, plainKinds, some, useBenches } from "../support/benches.ts";
 import { newPrisma } from "../support/prisma.ts";
 import { insert, intercept, type Shop } from "../support/shop.ts";
 import { allAdapters } from "../support/sql/adapters.ts";
@@ -39,7 +39,7 @@ async function newDeclared(kind: string) {
   return bench;
 }
 
-it.each(some(handlerKinds, 0, 3))(
+it.each(some(databaseKinds, 0, 3))(
   "%s times out, fails on a last step, and remembers a job without its value",
   async (kind) => {
     const bench = await newDeclared(kind);
@@ -71,7 +71,27 @@ it.each(some(handlerKinds, 0, 3))(
   },
 );
 
-it.each(some(longKinds, 1, 4))("%s only gets a warning after 15 minutes", async (kind) => {
+const isLastStep = (kind: string): boolean => kind.endsWith("lastStep");
+
+it.each(some(longKinds.filter(isLastStep), 0))("%s is ended after 15 minutes", async (kind) => {
+  const bench = await newDeclared(kind);
+  const timersOfCall = spyOnTimers();
+  watchWarnings();
+  bench.start(async (_, { write }) => {
+    const timers = timersOfCall();
+    await write();
+    await timers.fire().then(hang);
+  });
+  await bench.queue.send("hangs", { key: "k" });
+
+  const { reason } = await bench.queue.outcome("k", { waitSeconds: 60 });
+  expect(reason).toContain("took more than 900 s");
+  await bench.expectEnd([], ["hangs"]);
+});
+
+const unguardedKinds = [...plainKinds, ...longKinds.filter((kind) => !isLastStep(kind))];
+
+it.each(some(unguardedKinds, 0, 4))("%s only gets a warning after 15 minutes", async (kind) => {
   const bench = await newDeclared(kind);
   const [warnings, timersOfCall] = [watchWarnings(), spyOnTimers()];
   bench.start((_, { write }) => timersOfCall().fire().then(write));

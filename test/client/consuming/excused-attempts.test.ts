@@ -3,6 +3,7 @@
 import { ProvisionedThroughputExceededException } from "@aws-sdk/client-dynamodb";
 import { expect, it, onTestFinished } from "vitest";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
+import type { Message } from "../../../client/src/index.ts";
 import type { PushHandler, Transaction } from "../../../client/src/postgres.ts";
 import { useDynamo } from "../support/dynamo.ts";
 import { eventOf } from "../support/events.ts";
@@ -101,4 +102,22 @@ postgresOnly.it("DynamoDB: a throttled read is excused, but not the throttling o
 
   expect(await after(Object.assign(new Error(), fields, { name: "ThrottlingException" }))).toBe("counted");
   expect(await after(new ProvisionedThroughputExceededException(fields))).toBe("excused");
+});
+
+it("a handler without a transaction loses no attempt while a db of its Cairn is down", async () => {
+  const shop = await newShop();
+  const user = await shop.createUser();
+  await shop.open({}, shop.newPool({ user }));
+  const attempts: number[] = [];
+  const allowWrites = await shop.refuseWrites();
+  await shop.queue.send("a");
+  const handle = ({ deliveryCount }: Message): void => {
+    if (attempts.push(deliveryCount) < 3) throw new Error("no milk");
+  };
+  await using _ = shop.queue.consume(handle, { ...shop.quick, retryDelaySeconds: 0 });
+  await expect.poll(() => shop.errors).toContain("no milk");
+  await allowWrites();
+
+  await shop.expectEmpty();
+  expect(attempts).toEqual([1, 1, 2]);
 });

@@ -254,7 +254,7 @@ together("a handler times out while the SQL database stalls, and the probe outla
 });
 
 together("a handler hangs", () =>
-  forEach(some([...handlerKinds, ...ormKinds], 0), { maxDeliveries: 2 }, async (bench) => {
+  forEach(some([...databaseKinds, ...ormKinds], 0), { maxDeliveries: 2 }, async (bench) => {
     await bench.send(["a", "hang", "b"]);
     const hanging = hang();
     bench.start(({ body }, { write }) => (body === "hang" ? hanging : withoutWaiting(write)), {

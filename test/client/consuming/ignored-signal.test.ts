@@ -1,5 +1,5 @@
 /** How long a consumer waits for a handler that ignores its signal, and what happens to its leases in that time. The clock is virtual. */
-import { afterEach, beforeEach, expect, it, vi } from "vitest";
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { Failures } from "../../../client/src/consuming/failures.ts";
 import { Handling, type Hooks } from "../../../client/src/consuming/handling.ts";
 import { Leases } from "../../../client/src/consuming/leases.ts";
@@ -27,11 +27,16 @@ async function hang(ids: string, hasTransaction: boolean, outcome: object = {}) 
   const leases = new Leases({ call, supports: () => true } as never, "work", 90);
   const database = { health: { blame: () => "unknown", probe: async () => {} } } as never;
   const [started, end] = [Promise.withResolvers<Hooks>(), Promise.withResolvers<void>()];
+  // Otherwise the next test's job would wait for this handler.
+  onTestFinished(() => end.resolve());
   const run = (messages: readonly Message[], hooks: Hooks) => {
-    const calling = hooks.call(() => {
-      started.resolve(hooks);
-      return end.promise;
-    });
+    const calling = hooks.call(
+      () => {
+        started.resolve(hooks);
+        return end.promise;
+      },
+      hasTransaction ? undefined : "unguarded",
+    );
     return hasTransaction ? unlessAborted(AbortSignal.any(messages.map(({ signal }) => signal)), calling) : calling;
   };
   const failures = new Failures(

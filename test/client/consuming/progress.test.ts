@@ -1,8 +1,10 @@
 /** When a consumer sends progress, in virtual time. */
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { Leases } from "../../../client/src/consuming/leases.ts";
+import { read } from "../../../client/src/consuming/reading.ts";
 import type { CallOptions, Connection } from "../../../client/src/http/connection.ts";
 import { type Message, reportProgress } from "../../../client/src/index.ts";
+import { givenWarnings } from "../../../client/src/warn.ts";
 
 interface Renewal {
   readonly deliveryIds: readonly string[];
@@ -32,7 +34,9 @@ async function consumerOf() {
     return { outcomes: renewal.deliveryIds.map((deliveryId) => ({ deliveryId, status: "extended" })) };
   };
   const leases = new Leases({ call } as unknown as Connection, "q", 30);
-  const messages = await Promise.all((await leases.acquire(2, 0)).map((one) => leases.read(one, () => {})));
+  const messages = await Promise.all(
+    (await leases.acquire(2, 0)).map(async (one) => (await read(leases, one, () => {}))?.message),
+  );
   const [a, b] = messages as [Message, Message];
   return { renewals, leases, a, b };
 }
@@ -59,16 +63,20 @@ it("makes no call for a short job or an unchanged value, and goes on renewing", 
   expect(renewals.map(({ deliveryIds }) => deliveryIds)).toEqual([["b"], ["b"], ["b"]]);
 });
 
-it("refuses a value that it can't keep whole, and warns of a job without a key", async () => {
+it("drops a value that it can't keep whole with one warning, and warns of a job without a key", async () => {
+  givenWarnings.clear();
   const { renewals, a } = await consumerOf();
   const { signal } = new AbortController();
   reportProgress({ key: "built for a test", signal }, 1);
-  expect(() => reportProgress(a, { pages: new Set([1]) })).toThrow("JSON would lose the Set in progress.pages");
-  expect(() => reportProgress(a, undefined)).toThrow("needs a value");
-  expect(() => reportProgress(a, "ü".repeat(256))).toThrow("512 bytes");
+  for (const value of [{ pages: new Set([1]) }, { percent: 0 / 0 }, 1 / 0, undefined, "ü".repeat(256)]) {
+    reportProgress(a, value);
+  }
   reportProgress({ signal }, 1);
   expect(() => Reflect.apply(reportProgress, undefined, [50])).toThrow("needs the handler's message");
   await vi.advanceTimersByTimeAsync(5_000);
   expect(renewals).toEqual([]);
-  expect(warnings).toEqual([expect.stringContaining("with a key")]);
+  expect(warnings).toEqual([
+    expect.stringMatching(/dropped: .* Set in progress.pages/),
+    expect.stringContaining("with a key"),
+  ]);
 });

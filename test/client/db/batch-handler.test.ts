@@ -61,7 +61,7 @@ it.concurrent("finds the guilty messages by halves, and commits the others", asy
 
   expect(await handler(await eventOf(shop))).toEqual(answer("FR5"));
 
-  expect([await shop.items(), await dead.bodies(), await countsOn(shop)]).toEqual([[..."abc"], [5, "R"], ["F2"]]);
+  expect([await shop.items(), await dead.bodies(), await countsOn(shop)]).toEqual([[..."abc"], ["R"], ["F2", "52"]]);
 });
 
 it.concurrent("takes a message that was delivered before alone and last, and keeps to batchSize", async () => {

@@ -64,15 +64,18 @@ it("commits each message once, names the others, and dead-letters as a consumer 
       await tx.query(insert, [body]);
       if (body.length > 1) throw body === "fails" ? new Error(body) : new Reject(body);
     },
-    { schema: z.string() },
+    { schema: z.string(), retryDelaySeconds: 0 },
   );
   const event = await eventOf(shop);
 
   expect(await handler(event)).toEqual(failed("fails", "rejected", "5"));
   await handler(event);
 
-  await expect.poll(shop.both).toEqual([["a", "b"], ["fails"]]);
-  expect(await dead.bodies()).toEqual(["rejected", 5]);
+  await expect.poll(shop.both).toEqual([
+    ["a", "b"],
+    ["fails", 5],
+  ]);
+  expect(await dead.bodies()).toEqual(["rejected"]);
 });
 
 it("answers before the function times out, and doesn't count the deliveries that it has not begun", async () => {

@@ -287,17 +287,18 @@ describe("the last step", () => {
 });
 
 describe("handlerTimeoutSeconds", () => {
-  it("covers both functions together", async () => {
-    const { start, queue, errors, items } = await withJob();
-    start(
-      () => sleep(1_300),
-      () => sleep(1_300),
-      { handlerTimeoutSeconds: 2 },
-    );
-    await expect
-      .poll(async () => errors[0] ?? (await queue.outcome("a", { waitSeconds: 0 })).state)
-      .toMatch(/took more than 2 s|done/);
-    expect(await items()).toEqual([]);
+  it("lets the last step of a late handler commit, unless that handler has read its signal", async () => {
+    const { db, queue, quick, outcome, errors, items } = await withJob();
+    await queue.change({ maxDeliveries: 2 });
+    const work = async (message: Message) => {
+      const signal = message.deliveryCount === 1 ? message.signal : undefined;
+      await sleep(300);
+      // A step that awaits nothing can't time out on a busy machine.
+      return (tx: Tx) => void tx.query(insert, [signal?.aborted ? "half" : "whole"]);
+    };
+    await using _ = db.consumeLong(queue, work, { ...quick, handlerTimeoutSeconds: 0.2, retryDelaySeconds: 0 });
+    expect([await outcome(), await items()]).toEqual([{ state: "done" }, ["whole"]]);
+    expect(errors).toEqual([expect.stringContaining("took more than 0.2 s")]);
   });
 
   it("doesn't cover the wait for a connection", async () => {

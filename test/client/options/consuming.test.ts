@@ -103,7 +103,7 @@ const table: Table<Options, Row | Elsewhere> = {
       const onError = (error: unknown): void => void errors.push(String(error));
       const hasHandler = method !== "deliveries";
       await start([7, "a"], hasHandler ? fail : () => {}, { onError, schema: z.string() });
-      const texts = ["can't be read", ...(hasHandler ? ["the bank is down"] : [])];
+      const texts = ["does not fit its schema", ...(hasHandler ? ["the bank is down"] : [])];
       await expect
         .poll(() => errors)
         .toEqual(expect.arrayContaining(texts.map((text) => expect.stringContaining(text))));

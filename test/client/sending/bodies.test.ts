@@ -85,18 +85,16 @@ describe("a body", () => {
 describe("a message that can't be read", () => {
   it("stays in a queue without a dead-letter queue, and is reported", async () => {
     const queue = await createdQueue(service, { maxDeliveries: 1, deadLetterQueue: null });
-    await queue.send("coffee", { messageId: "m1" });
-    const schema = { "~standard": { version: 1, vendor: "throws", validate: () => JSON.parse("{") } } as const;
+    const body = { messages: [{ body: "{", contentType: "application/json", messageId: "m1" }] };
+    await connect().connection.call("POST", `/queues/${queue.name}/messages`, { body });
     const reported = Promise.withResolvers();
-    const consumer = connect()
-      .queue(queue.name, { schema })
-      .consume(() => {}, { waitSeconds: 0, onError: reported.resolve });
+    const consumer = queue.consume(() => {}, { waitSeconds: 0, onError: reported.resolve });
     expect(String(await reported.promise)).toMatch(
       new RegExp(`message m1 of queue ${queue.name} .* stays in the queue`),
     );
     await consumer.stop();
 
-    expect(await Array.fromAsync(queue.jobs({ state: "retrying" }))).toMatchObject([{ body: "coffee", attempts: 1 }]);
+    expect(await Array.fromAsync(queue.jobs({ state: "retrying" }))).toMatchObject([{ attempts: 1 }]);
   });
 
   it("goes to the dead-letter queue, and doesn't end a loop", async () => {
@@ -108,6 +106,38 @@ describe("a message that can't be read", () => {
 
     expect((await first(queue, { onError() {} }))?.body).toBe("good");
     expect((await service.client.browse(failed.name)).body).toMatchObject(body);
+  });
+});
+
+describe.for([
+  ["refuses", z.literal("mail"), "does not fit its schema"],
+  ["throws for", z.string().refine((body) => body === "mail" || JSON.parse("{")), "SyntaxError"],
+] as const)("a body that the schema %s", ([, schema, reason]) => {
+  it("is a failed attempt, which the rest of its batch doesn't share, so a newer worker gets it", async () => {
+    const queue = await createdQueue(service, { deadLetterQueue: (await createdQueue(service)).name });
+    await queue.sendAll([{ body: "sms" }, { body: "mail" }]);
+    const handled: unknown[] = [];
+    const errors: string[] = [];
+    const options = { waitSeconds: 0, retryDelaySeconds: 3_600, onError: (error: unknown) => errors.push(`${error}`) };
+    const consumer = connect()
+      .queue<string>(queue.name, { schema })
+      .consumeBatch((messages) => handled.push(messages.map(({ body }) => body)), options);
+    await expect.poll(() => handled).toEqual([["mail"]]);
+    await consumer.stop();
+
+    expect(errors).toEqual([expect.stringContaining(reason)]);
+    expect(await Array.fromAsync(queue.jobs({ state: "retrying" }))).toMatchObject([
+      { body: "sms", attempts: 1, error: expect.stringContaining(reason) },
+    ]);
+  });
+
+  it("is a failed attempt in a loop, too", async () => {
+    const queue = await createdQueue(service, { deadLetterQueue: (await createdQueue(service)).name });
+    await queue.sendAll([{ body: "sms" }, { body: "mail" }]);
+    const old = connect().queue<unknown>(queue.name, { schema });
+    expect((await first(old, { onError() {} }))?.body).toBe("mail");
+    expect(await queue.stats()).toMatchObject({ deadLettered: 0 });
+    expect(await first(queue)).toMatchObject({ body: "sms" });
   });
 });
 

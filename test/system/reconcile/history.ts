@@ -4,6 +4,7 @@
  * which of the manual's limits apply to it.
  */
 import { type Leased, Leases } from "../../../client/src/consuming/leases.ts";
+import { read } from "../../../client/src/consuming/reading.ts";
 import type { Message, SendOptions } from "../../../client/src/index.ts";
 import { handledMessages } from "../../../client/src/message.ts";
 import { type Random, randomFrom } from "../../simulation/scheduler/random.ts";
@@ -180,7 +181,7 @@ export class History {
       const leases = new Leases(this.#site.cairn.connection, this.prefix + role, HOUR / 4);
       const [leased] = await leases.acquire(1, 0);
       if (leased === undefined) continue;
-      const job = (await leases.read(leased, (error) => Promise.reject(error))) as Message;
+      const job = (await read(leases, leased, (error) => Promise.reject(error)))?.message as Message;
       handledMessages.set(job.deliveryId, job);
       return { leases, leased, job, role, name: nameOf(job) };
     }
