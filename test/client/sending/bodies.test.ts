@@ -60,7 +60,7 @@ describe("a body", () => {
 
   it("with the guide's schema for dates is a date in each handler, and null is none", async () => {
     const [cairn, dead, due] = [connect(), await createdQueue(service), new Date()];
-    const untyped = await createdQueue(service, { deadLetterQueue: dead.name });
+    const untyped = await createdQueue(service, { deadLetterQueue: dead.name, maxDeliveries: 1 });
     const schema = z.object({ due: z.iso.datetime().pipe(z.coerce.date()) });
     const queue = cairn.queue(untyped.name, { schema });
     for (const wrong of [null, 0, new Date(Number.NaN)]) {
