@@ -36,7 +36,7 @@ const STILL_RUNNING_SECONDS = 5;
 const HEEDING_MS = 1_000;
 
 /** Those that run in this process, by job. */
-const unguardedCalls = sharedByCopies("unguardedCalls", new Map<string, Promise<unknown>>());
+export const unguardedCalls = sharedByCopies("unguardedCalls", new Map<string, Promise<unknown>>());
 
 export class Attempt {
   /** The user's handler has seen the messages. */
