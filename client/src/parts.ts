@@ -27,6 +27,8 @@ export interface FinishedLog {
   flush(): Promise<void>;
 }
 
+/** The default time of `stop`. Kubernetes kills a process after 30 s. */
+export const DEADLINE_MS = 25_000;
 /** For handing over what the last handlers have sent, if they have used up the default time of `stop`. */
 const LAST_CALLS_MS = 3_000;
 
