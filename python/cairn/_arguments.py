@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from typing import Any, Optional, get_type_hints
 
 from ._bodies import BodyType, plain, reading, refuse_changed
-from ._errors import TooNew, Unreadable
+from ._errors import InvalidBody, TooNew, Unreadable
 from ._marks import mark_of, needs_annotation, restored
 from ._outbox import SendOptions, as_json
 
@@ -86,7 +86,7 @@ class Arguments:
         call.arguments.update(given)
         call.apply_defaults()
         for name in parameters.keys() - call.arguments.keys():
-            raise Unreadable(f"the job lacks the argument {name} of {self._name}: give a new parameter a default")
+            raise InvalidBody(f"the job lacks the argument {name} of {self._name}: give a new parameter a default")
         # Python's sends always have "args". Another language has only names.
         count = body.get("positional", len(parameters) if "args" in body else 0)
         end, named = 0, {}

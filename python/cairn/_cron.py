@@ -23,7 +23,7 @@ from urllib.parse import quote
 
 from ._errors import CairnError, NoAnswer, RetryLater, is_forbidden, is_outage, log
 from ._job import Delivery
-from ._outbox import as_json, integer, short_text
+from ._outbox import as_json, fitted, integer, short_text
 from ._plan import Plan
 from ._service import Service
 
@@ -63,7 +63,7 @@ class Crons:
             raise TypeError(f"{name} has every_seconds, so it can have neither cron nor time_zone: leave one out")
         if key in self.timers:
             raise ValueError(f"the queue {self._queue} has a cron {name} already: give each cron its own name")
-        if not isinstance(body, str) or len(body) > _BODY_BYTES:
+        if not isinstance(body, str) or len((body := fitted(body, _BODY_BYTES)).encode()) > _BODY_BYTES:
             raise ValueError(f"the body of the cron {name} must be JSON of at most {_BODY_BYTES} bytes: send an id")
         self.timers[key] = cron, time_zone, body
 

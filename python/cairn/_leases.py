@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 
 from ._errors import CairnError, NoAnswer, log
-from ._job import LEASE_ENDED, Lease
+from ._job import LEASE_ENDED, PROGRESS_BYTES, Lease
+from ._outbox import fitted
 from ._service import CALL_SECONDS, Service
 
 # The pause before new progress is sent, and before a renewal that has failed is repeated.
@@ -53,4 +54,4 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
 
 def _progress_of(lease: Lease) -> str | None:
     """Cairn keeps only that of a job with a key."""
-    return lease.progress if "key" in lease.delivery else None
+    return fitted(lease.progress, PROGRESS_BYTES) if lease.progress and "key" in lease.delivery else None

@@ -20,7 +20,7 @@ from contextlib import suppress
 from typing import Any
 
 from ._bodies import SCALARS, field_names, has_class, plain
-from ._errors import UnknownValue
+from ._errors import TooNew
 from ._models import is_model
 
 _SCALARS = {kind.__name__: convert for kind, (_, convert) in SCALARS.items()}
@@ -61,7 +61,7 @@ def restored(value: Any, mark: Any) -> Any:
     if isinstance(mark, str):
         name, _, zone = mark.partition(" ")
         if name not in _SCALARS:
-            raise UnknownValue(f"this worker knows no type {name}")
+            raise TooNew(f"this worker knows no type {name}")
         try:
             value = _SCALARS[name](str(value))
         except (ValueError, ArithmeticError):
@@ -90,7 +90,7 @@ def _in_zone(value: Any, name: str) -> Any:
     try:
         zone = zoneinfo.ZoneInfo(name)
     except (KeyError, OSError):
-        raise UnknownValue(f"this machine knows no time zone {name}: install tzdata") from None
+        raise TooNew(f"this machine knows no time zone {name}: install tzdata") from None
     if not isinstance(value, (datetime.datetime, datetime.time)):
         raise TypeError("only a datetime or a time can have a zone")
     # The offset tells the two meanings of an hour that clocks repeat or skip apart.

@@ -17,6 +17,8 @@ from pathlib import Path
 
 _PREFIX = "cairn-worker-pulse-"
 _FRESH_SECONDS = 30
+# A problem that begins so is printed, but fails no check: a restart would end a job that may only be slow.
+WARNING = "warning: "
 
 
 @contextmanager
@@ -62,9 +64,9 @@ def check(apps: list[str], queues: list[str]) -> None:
             f"no worker{missing and f' of {missing}'} has reported for {_FRESH_SECONDS} s: run the check in the"
             " worker's container, as its user, and give both the same writable TMPDIR"
         )
-    if any(problems):
-        sys.exit(f"the worker can't take jobs: {max(problems)}")
-    print("the worker is healthy")
+    if failure := max(("" if one.startswith(WARNING) else one) for one in problems):
+        sys.exit(f"the worker can't take jobs: {failure}")
+    print("the worker is healthy", *filter(None, problems), sep="\n")
 
 
 def _is_locked(path: Path) -> bool:

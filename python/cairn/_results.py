@@ -29,7 +29,7 @@ from ._bodies import plain
 from ._database import Connection, Database, advising_on_outbox
 from ._errors import RetryLater, cut, log, reason_of
 from ._job import RESULT_HEADER, Lease, worker_name
-from ._outbox import Row, as_json, put_result, short_text
+from ._outbox import Row, as_json, fitted, put_result, short_text
 
 _KEPT_SECONDS = 7 * 86_400
 _VALUE_BYTES = 1024 * 1024
@@ -114,10 +114,10 @@ def cancel(db: Connection, job_id: Any) -> Cancelled:
 def encoded(value: Any, most_bytes: int, encode: Callable[[Any], str]) -> dict[str, str]:
     """A result never makes its job fail. A value that can't be kept becomes a reason."""
     try:
-        text = encode(value)
+        text = fitted(encode(value), most_bytes)
     except Exception as error:
         return {"reason": cut(f"its value can't be encoded as JSON: {error!r}", 1024)}
-    if len(text) > most_bytes:
+    if len(text.encode()) > most_bytes:
         return {"reason": f"its value has more than {most_bytes} bytes of JSON: store it elsewhere, and return its id"}
     return {} if value is None else {"value": text}
 
@@ -274,7 +274,7 @@ def _new_row(key: str, job: str = "{}", progress: str | None = None, seconds: in
 
 def _value_of(value: Any) -> str:
     kept = encoded(value, _VALUE_BYTES, _exact_json)
-    return f'{{"value": {kept.get("value", "null")}, "reason": {as_json(kept.get("reason"))}}}'
+    return as_json({"value": json.loads(kept.get("value", "null")), "reason": kept.get("reason")})
 
 
 def _exact_json(value: Any) -> str:
