@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from typing import Any, Optional, get_type_hints
 
 from ._bodies import BodyType, plain, reading, refuse_changed
-from ._errors import InvalidBody, TooNew, Unreadable
+from ._errors import TooNew, Unreadable
 from ._marks import mark_of, needs_annotation, restored
 from ._outbox import SendOptions, as_json
 
@@ -67,7 +67,7 @@ class Arguments:
         if not isinstance(marks, dict) or not isinstance(body.get("positional", 0), int):
             raise Unreadable('the job\'s "types" must be an object, and its "positional" an integer')
         arguments = {}
-        with reading():
+        with reading(TooNew):
             for name, value in given.items():
                 kind, lack = self._type_of(name)
                 if lack and needs_annotation(marks.get(name)):
@@ -86,7 +86,7 @@ class Arguments:
         call.arguments.update(given)
         call.apply_defaults()
         for name in parameters.keys() - call.arguments.keys():
-            raise InvalidBody(f"the job lacks the argument {name} of {self._name}: give a new parameter a default")
+            raise TooNew(f"the job lacks the argument {name} of {self._name}: give a new parameter a default")
         # Python's sends always have "args". Another language has only names.
         count = body.get("positional", len(parameters) if "args" in body else 0)
         end, named = 0, {}

@@ -6,7 +6,7 @@ from __future__ import annotations
 import gc
 from collections.abc import Callable, Iterator
 from functools import partial
-from types import FunctionType, MethodType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any
 
 
@@ -31,7 +31,7 @@ def _contents_of(values: tuple[Any, ...]) -> list[Any]:
             found.append(object())
         elif kind is FunctionType:
             pending += (one.__closure__, one.__defaults__, one.__kwdefaults__)
-        elif kind.__dictoffset__ and not issubclass(kind, (dict, list, set, tuple, partial, MethodType)):
+        elif kind.__dictoffset__ and not issubclass(kind, (dict, list, set, tuple, partial)):
             for name, value in list(vars(one).items()):
                 (found if name.startswith("_") else pending).append(value)
         else:

@@ -18,6 +18,7 @@ import traceback
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, wait
 from contextlib import suppress
+from contextvars import Context
 from typing import Any, TypeVar
 
 from ._errors import Interrupted, log
@@ -84,7 +85,7 @@ def _watch(loop: asyncio.AbstractEventLoop, thread_id: int) -> None:
         loop.call_soon_threadsafe(loop.call_later, _BEAT_SECONDS, beat.set_result, None)
         if wait([beat], _BLOCKED_SECONDS).not_done:
             # Before Python 3.12, a task doesn't show its context, so all jobs count as victims.
-            blockers.append(getattr(asyncio.current_task(loop), "get_context", dict)().get(running_job))
+            blockers.append(getattr(asyncio.current_task(loop), "get_context", Context)().get(running_job))
             log.error("%s\n%s", BLOCKED, "".join(traceback.format_stack(sys._current_frames()[thread_id])).rstrip())
             beat.result()
             blockers = []

@@ -192,12 +192,12 @@ def test_a_job_without_marks_gets_its_types_from_the_annotations():
     assert named == ((), {"price": 25, "day": "2030-01-02", "wait": timedelta(minutes=90)})
 
 
-def test_a_job_with_wrong_marks_fails_and_one_with_unknown_marks_waits():
+def test_a_job_with_wrong_fields_fails_and_one_with_unknown_marks_waits():
     for fields in [
         *({"types": {"value": mark}} for mark in ("date", 17, [], ["set", 1], "Decimal UTC")),
         *({"types": []}, {"positional": "1"}, {"kwargs": []}),
     ]:
-        with pytest.raises(cairn.Reject):
+        with pytest.raises(TooNew if isinstance(fields.get("types"), dict) else cairn.Reject):
             run(echo(), {"kwargs": {"value": "25"}, **fields})
     for mark in ("Fraction", "datetime Mars/Olympus"):
         with pytest.raises(TooNew):

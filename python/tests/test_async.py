@@ -1,7 +1,9 @@
 """`async def` functions, and apps that have only async sessions."""
 
 import asyncio
+import concurrent.futures
 import contextvars
+import math
 import sys
 import threading
 
@@ -10,6 +12,7 @@ from support import need, until
 from support.stage import on
 
 import cairn
+from cairn import _event_loop, _worker
 from cairn._address import address_of
 from cairn._consumer import Consumer
 from cairn._errors import warn_once
@@ -136,6 +139,49 @@ def test_a_time_limit_a_cancel_and_a_drain_stop_the_coroutine_and_wait_for_its_c
     assert (jobs["drained"].state, jobs["drained"].attempts) == ("waiting", 0)
 
 
+@pytest.mark.parametrize("stops", [False, pytest.param(True, marks=pytest.mark.nightly)], ids=["returns", "stops"])
+@on("psycopg", pytest.param("django", marks=pytest.mark.nightly))
+def test_a_blocked_loop_is_logged_fails_the_check_and_costs_its_victims_no_attempt(
+    stage, service, clock, until_logged, monkeypatch, stops
+):
+    orders, started, problems = stage.app.queue("orders", max_deliveries=1), [], [""]
+    limit, is_watched = None if stops else 20, threading.Event()
+
+    @orders.handler(concurrency=2, timeout_seconds=limit, lease_seconds=40_000)
+    async def handle(job):
+        started.append(job)
+        if job.body == "culprit":
+            stage.over.wait()
+        await asyncio.sleep(3600 if job in started[:2] else 0)
+
+    # The heartbeat uses the real time. Here, it is overdue as soon as the culprit has begun.
+    def wait(beats, seconds):
+        is_watched.set()
+        until(lambda: beats[0].done() or (len(started) == 2 and not stage.over.is_set()), seconds=math.inf)
+        return concurrent.futures.wait(beats, 0)
+
+    monkeypatch.setattr(_event_loop, "wait", wait)
+    monkeypatch.setattr(_event_loop, "_BEAT_SECONDS", 0.01)
+    victim = service.send("orders", "victim")
+    worker = stage.in_thread(lambda stop: _worker.run([orders], None, stop, None, problems.append))
+    until(lambda: started and is_watched.is_set())
+    culprit = service.send("orders", "culprit")
+    until_logged("stage.over.wait()")
+    until(lambda: problems[-1].startswith("a call blocks the event loop"))
+    if stops:
+        worker.stop_event.set()
+        until(lambda: victim.state == "waiting" or clock.advance(0.5))
+        assert victim.attempts == 0
+        return
+    clock.advance(21)
+    until(lambda: all(job._lease.interruption for job in started))
+    stage.over.set()
+    service.until_ended("orders")
+    # Before Python 3.12, the worker can't tell the culprit from its victims.
+    assert (victim.state, culprit.state) == ("done", "failed" if sys.version_info >= (3, 12) else "done")
+    until(lambda: clock.advance(0.1) or problems[-1] == "")
+
+
 @on("psycopg", "django", *ASYNC_SESSIONS)
 def test_a_last_step_commits_once_and_not_on_the_loop(stage, service):
     @stage.app.tasks()(name="label")
@@ -210,6 +256,27 @@ def test_the_orm_of_django_uses_the_thread_of_each_job(stage, service):
     stage.work()
     service.until_ended("orders")
     assert stage.db.items() == ["a", "b"]
+
+
+@on("django")
+def test_jobs_of_django_share_the_loop_although_asgiref_ignores_its_former_attribute(stage, service, monkeypatch):
+    from asgiref.sync import AsyncToSync
+
+    # From 3.12 on, asgiref reads only its thread-local.
+    def call_without_attribute(self, original=AsyncToSync.__call__):
+        self.main_event_loop = None
+        return original(self)
+
+    monkeypatch.setattr(AsyncToSync, "__call__", call_without_attribute)
+    loops = []
+
+    @stage.app.queue("orders").handler
+    async def handle(job):
+        loops.append(asyncio.get_running_loop())
+
+    stage.work()
+    service.until_ended(service.send("orders", 1), service.send("orders", 2))
+    assert loops == [loop_for("jobs")] * 2
 
 
 @on("psycopg")

@@ -121,19 +121,20 @@ def test_a_handler_that_returns_before_it_learns_of_its_loss_commits_nothing(sta
     shop.expect_handled("b")
 
 
-def test_progress_is_sent_once_a_second_and_a_bad_value_is_refused(stage, service, clock, caplog):
+def test_progress_is_sent_once_a_second_and_a_bad_value_is_dropped(stage, service, clock, caplog):
     shop = Shop(stage, concurrency=2)
     keyed, other = shop.hold("a", key="a"), shop.hold("b")
     stage.work()
     # Otherwise its lease could begin after the clock has moved.
     other.until_held()
-    for page in (1, 2):
+    for page in (1, "页" * 160):
         keyed.until_held().report_progress({"page": page})
         clock.advance(1)
         until(lambda page=page: shop.orders.outcome("a", 0).progress == {"page": page})
-    for value, fault in [("x" * 600, "512 bytes"), (object(), "can't hold object"), (float("nan"), "not JSON")]:
-        with pytest.raises((TypeError, ValueError), match=fault):
-            keyed.jobs[0].report_progress(value)
+    assert len(service.sent("extend")[-1]["progress"][0]["value"].encode()) <= 512
+    for value in ["x" * 600, "页" * 200, object(), {"share": float("nan")}, float("inf")]:
+        keyed.jobs[0].report_progress(value)
+    assert caplog.text.count("a report of progress was dropped") == 1
     other.until_held().report_progress(1)
     assert "only a job with a key has progress" in caplog.text
     clock.advance(8)

@@ -1,4 +1,4 @@
-"""Which unreadable bodies wait for a newer worker, and how the tables of SQLModel arrive."""
+"""A body that this worker can't read may suit a newer one, and how the tables of SQLModel arrive."""
 
 import datetime
 import enum
@@ -12,6 +12,7 @@ from support import need
 
 import cairn
 from cairn._bodies import BodyType
+from cairn._errors import InvalidBody
 
 
 class State(enum.Enum):
@@ -44,47 +45,56 @@ def types_of(library):
     return {name: make("Body", it=hint) for name, hint in hints.items()}
 
 
-NEWER = [
+MISFITS = [
     ("enum", "packed"),
     ("enums", {"a": [None, "packed"]}),
     ("literal", "c"),
     ("class", {"kind": "fee", "rate": 1}),
+    ("class", {"kind": "in", "cents": "many"}),
     ("tagged", {"kind": "fee", "rate": 1}),
     ("untagged", {"iban": "DE"}),
     ("nested", [{"by": {"iban": "DE"}}]),
-]
-WRONG = [
     ("int", "many"),
-    ("enums", 17),
-    ("class", {"kind": "in", "cents": "many"}),
     ("optional", {}),
-    ("optional", {"count": "a", "price": "b"}),
-    ("nested", [{}, {}]),
 ]
 
 
 @pytest.mark.parametrize("library", ["dataclasses", "pydantic"])
-def test_only_a_body_that_a_newer_type_could_read_is_retried(library):
+def test_only_a_body_that_is_no_json_fails_at_once(library):
     types = types_of(library)
-    # Pydantic's errors don't tell these from a new value, so they are retried, too.
-    only_wrong_here = [("enum", {}), ("tagged", 17), ("tagged", {"kind": "in"})] if library == "dataclasses" else []
-    for name, value in NEWER + WRONG + only_wrong_here:
-        with pytest.raises(cairn.Error, match="the body can't be read") as raised:
+    for name, value in MISFITS:
+        with pytest.raises(InvalidBody, match="the body can't be read"):
             read(types[name], json.dumps({"it": value}))
-        assert isinstance(raised.value, cairn.Reject) == ((name, value) not in NEWER), (name, value)
-    for text in "{", "[]", "{}":
-        with pytest.raises(cairn.Reject):
-            read(types["enum"], text)
+    with pytest.raises(cairn.Reject):
+        read(types["enum"], "{")
 
 
-def test_a_new_member_of_a_discriminated_union_is_retried():
-    pydantic = need("pydantic")
-    members = tuple(pydantic.create_model(kind, kind=(Literal[kind], ...), cents=(int, ...)) for kind in "AB")
-    body = pydantic.create_model("Body", it=(Union[members], pydantic.Field(discriminator="kind")))
-    for value, is_rejected in ({"kind": "C"}, False), ({"kind": "A", "cents": "many"}, True):
-        with pytest.raises(cairn.Error) as raised:
-            read(body, json.dumps({"it": value}))
-        assert isinstance(raised.value, cairn.Reject) == is_rejected
+@pytest.mark.parametrize("body", [{"count": "many"}, {"count": 0}], ids=["a misfit", "a type that raises"])
+def test_a_body_that_cannot_be_validated_uses_up_its_attempts_one_by_one(stage, service, body):
+    line = make_dataclass("Line", [("count", int)], namespace={"__post_init__": lambda self: 1 / self.count})
+    stage.app.queue("lines", line, max_deliveries=3).handler(lambda job, tx: None)
+    job, healthy = service.send("lines", body), service.send("lines", {"count": 1})
+    stage.work()
+    service.until_ended("lines")
+    assert (job.state, job.attempts, healthy.state) == ("failed", 3, "done")
+    assert [release["backoff"] for release in service.sent("release")] == [True] * 3
+
+
+@pytest.mark.parametrize("kwargs", [{"state": [17]}, {}], ids=["another type", "a removed argument"])
+def test_a_function_keeps_its_only_run_for_a_worker_that_can_read_its_job(stage, service, clock, kwargs):
+    def old(tx, state: State):
+        pass
+
+    newer = cairn.App(stage.lib.database)
+    stage.app.tasks()(old, name="ship", max_deliveries=1)
+    newer.tasks()(lambda tx, state=None: stage.lib.write(tx, "shipped"), name="ship", max_deliveries=1)
+    job = service.send("default", {"task": "ship", "kwargs": kwargs})
+    worker = stage.work()
+    service.until_called("release")
+    worker.stop()
+    stage.work(newer)
+    service.until_ended(job)
+    assert stage.db.items() == ["shipped"]
 
 
 def test_a_group_keeps_its_order_while_a_new_value_waits_for_the_new_worker(stage, service):
@@ -130,7 +140,6 @@ def test_a_table_of_sqlmodel_arrives_with_its_types_wherever_it_is():
     ]:
         arrived = line_in(read(type(body), BodyType(type(body)).write(body, None)))
         assert (arrived.id, arrived.price * 2, arrived.due, arrived.state) == (None, 50, line.due, State.paid)
-    with pytest.raises(cairn.Reject):
-        read(Line, '{"price": "much"}')
-    with pytest.raises(cairn.Error, match="newer worker"):
-        read(Line, '{"state": "packed"}')
+    for text in '{"price": "much"}', '{"state": "packed"}':
+        with pytest.raises(InvalidBody):
+            read(Line, text)

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 from support import until
 from support.server import refusal
-from support.stage import on
+from support.stage import LIBRARIES, on
 
 import cairn
 
@@ -170,6 +170,42 @@ def test_a_worker_that_stops_frees_a_job_only_for_after_its_exit(stage, service,
     assert (slow.job.state, slow.job.attempts, slow.job.due_at) == ("waiting", attempts, service.now() + 5)
 
 
+def test_a_later_worker_of_the_process_waits_for_a_handler_that_has_outlasted_its_drain(stage, service, clock):
+    slow = hold(stage, service)
+    slow.worker.stop()
+    stage.work()
+    until(lambda: service.end_delays() or len(service.sent("release")) > 1 or len(slow.runs) > 1)
+    assert slow.runs == [1]
+    slow.go_on.set()
+    service.until_ended(slow.job)
+    assert slow.runs == [1, 1]
+
+
+def test_by_default_a_worker_that_stops_lets_it_finish_unless_it_is_past_its_limit(stage, service, clock, until_logged):
+    task, runs, go_on = stage.app.tasks(concurrency=3, lease_seconds=40_000), [], threading.Event()
+
+    def slow():
+        runs.append(cairn.current_job())
+        until(lambda: go_on.is_set() or stage.over.is_set())
+        return lambda tx: stage.lib.write(tx, "sent")
+
+    task(slow, name="unlimited", transaction=False)
+    task(lambda: (runs.append(None), stage.over.wait()), name="limited", transaction=False, timeout_seconds=600)
+    task(lambda tx: (runs.append(None), stage.over.wait()), name="guarded")
+    unlimited, limited, guarded = (service.send("default", {"task": name}) for name in task._functions)
+    worker = stage.work()
+    until(lambda: len(runs) == 3)
+    worker.stop_event.set()
+    until_logged("the worker stops")
+    until(lambda: guarded.state == "waiting" or clock.advance(0.5))
+    assert (unlimited.state, limited.state, guarded.attempts) == ("leased", "leased", 0)
+    clock.advance(3600)
+    until(lambda: limited.state == "waiting")
+    go_on.set()
+    worker.join()
+    assert (unlimited.state, limited.attempts, stage.db.items()) == ("done", 1, ["sent"])
+
+
 def test_a_job_whose_lease_has_ended_waits_for_its_former_run(stage, service, clock):
     slow = hold(stage, service)
     service.end_leases()
@@ -194,6 +230,72 @@ def test_a_last_step_has_a_time_limit_of_its_own(stage, service, clock, limit, s
     service.until_ended("orders")
     assert f"more than {seconds} s" in service.failed("orders")["late"]
     assert stage.db.items() == ["in time"]
+
+
+DEADLOCK = "do $$ begin raise deadlock_detected; end $$"
+# The worker repeats no step that changes the variables of its handler, so these steps use globals.
+plan = SimpleNamespace()
+
+
+def failing_step(tx=None):
+    plan.stage.lib.write(tx, "stored")
+    if plan.faults:
+        plan.stage.lib.execute(tx, plan.faults.pop())
+
+
+def run_steps(stage, service, faults, make_step=lambda job: failing_step):
+    """Returns the job, and the attempts in which its handler has run."""
+    plan.stage, plan.faults, runs = stage, faults, []
+    orders = stage.app.queue("orders", max_deliveries=2)
+    orders.handler(transaction=False)(lambda job: runs.append(job.attempt) or make_step(job))
+    job = service.send("orders", ["a", "b"])
+    stage.work()
+    service.until_ended(job)
+    return job, runs
+
+
+@on(*LIBRARIES, "sqlalchemy on mariadb")
+def test_after_a_deadlock_or_a_lost_connection_only_the_last_step_runs_again(stage, service, clock):
+    faults = ["select pg_terminate_backend(pg_backend_pid())", DEADLOCK]
+    if not stage.db.is_postgres:
+        faults = ["kill connection_id()", "signal sqlstate '40001' set mysql_errno = 1213"]
+    job, runs = run_steps(stage, service, faults)
+    assert (job.state, runs, stage.db.items(), faults) == ("done", [1], ["stored"], [])
+
+
+@pytest.mark.parametrize("faults", [[DEADLOCK] * 4, ["select 1 / 0"]], ids=["four deadlocks", "another error"])
+def test_a_last_step_that_fails_for_good_costs_an_attempt(stage, service, clock, faults):
+    job, runs = run_steps(stage, service, list(faults))
+    assert (job.state, runs, stage.db.items()) == ("done", [1, 2], ["stored"])
+
+
+def test_a_last_step_waits_until_the_database_is_back(new_stage, service, clock, monkeypatch):
+    stage = new_stage("psycopg-url", has_gate=True)
+    # The database returns when the worker says that the step has failed.
+    monkeypatch.setattr(
+        cairn.log, "info", lambda text, *_: "last step" in text and setattr(stage.gate, "is_open", True)
+    )
+    job, runs = run_steps(stage, service, [], lambda job: stage.gate.go_down() or failing_step)
+    assert (job.state, runs, stage.db.items()) == ("done", [1], ["stored"])
+
+
+@pytest.mark.parametrize("what", ["body", "generator", "object", "nothing"])
+def test_a_last_step_that_has_changed_what_its_handler_holds_is_not_repeated_alone(stage, service, clock, what):
+    def make_step(job):
+        rows = (item for item in "ab") if what == "generator" else ["a", "b"]
+        account = SimpleNamespace(total=0)
+
+        def step(tx):
+            items = [job.body.pop(), job.body.pop()] if what == "body" else list(rows)
+            account.total += 2 * (what == "object")
+            plan.stage.lib.write(tx, f"{len(items)} {account.total}")
+            failing_step(tx)
+
+        return step
+
+    _, runs = run_steps(stage, service, [DEADLOCK], make_step)
+    assert stage.db.items() == ["2 2" if what == "object" else "2 0", "stored"]
+    assert runs == ([1] if what == "nothing" else [1, 2])
 
 
 def test_repeats_an_accept_that_has_failed(stage, service):

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import json
 import threading
 
 import pytest
@@ -120,6 +121,21 @@ def test_a_job_without_a_transaction_has_a_result_and_needs_no_branch(stage, ser
     assert (plain.state, plain.value, service.sent("prepare")) == ("done", [1], [])
     assert (huge.state, odd.state) == ("done", "done")
     assert "more than 1048576 bytes" in huge.reason and "can't be encoded" in odd.reason
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_the_sizes_of_a_body_and_a_result_count_utf_8(stage):
+    text, tasks = "页" * 200_000 + "\ud800", tasks_of(stage)
+    echo = tasks(lambda tx, text: text, name="echo")
+    job = echo.send_now(text)
+    with pytest.raises(ValueError, match="a body may have 1048576 bytes"):
+        echo.send_now(2 * text)
+    [(_, body, options)] = stage.outbox()
+    assert (json.loads(body)["kwargs"], len(body) < 2**20) == ({"text": text}, True)
+    assert (options["bodyEncoding"], options["contentType"]) == ("utf8", "application/json")
+    with stage.lib.begin() as tx:
+        run_jobs(stage.app, tx)
+    assert stage.app.result(job).value == text
 
 
 def test_a_job_that_ends_in_a_long_outage_gets_its_result_afterwards(new_stage, service, clock, monkeypatch):

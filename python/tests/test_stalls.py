@@ -13,6 +13,7 @@ from support import until
 from support.stage import on
 
 import cairn
+from cairn import _pulse, _worker
 
 
 def test_says_that_threads_hang_and_ends_only_when_all_have_for_a_minute(stage, service, clock, until_logged):
@@ -111,6 +112,37 @@ def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_
     until_logged("lacks 1 of its 1 threads")
     with pytest.raises(RuntimeError, match="handlers of orders hang"):
         worker.join()
+
+
+@pytest.mark.parametrize(
+    ("transaction", "seconds", "text"),
+    [(True, 10, "has kept its transaction open for 10 s"), (False, 900, "has run message m1 for 15 minutes")],
+)
+def test_the_log_and_the_check_warn_of_a_handler_that_may_hang(
+    stage, service, clock, caplog, capsys, monkeypatch, tmp_path, transaction, seconds, text
+):
+    def check():
+        with contextlib.suppress(SystemExit):
+            _pulse.check([], [])
+        return capsys.readouterr().out
+
+    def run(stop):
+        with _pulse.pulse([], ["orders"]) as report:
+            _worker.run([orders], None, stop, 0, report)
+
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setattr(_pulse, "_FRESH_SECONDS", 3600)
+    orders, started = stage.app.queue("orders"), threading.Event()
+    orders.handler(transaction=transaction, lease_seconds=40_000)(lambda *_: (started.set(), stage.over.wait()))
+    service.send("orders", "a")
+    stage.in_thread(run)
+    until(started.is_set)
+    clock.advance(seconds - 1)
+    clock.until_pauses(10)
+    until(lambda: check() == "the worker is healthy\n")
+    clock.advance(2)
+    until(lambda: check().startswith(f"the worker is healthy\nwarning: a handler of orders {text}"))
+    assert caplog.text.count(text) == 1
 
 
 @on("psycopg")

@@ -87,7 +87,7 @@ export const python: readonly Bug[] = [
     guarantee: 35,
     rule: "A prepare without an answer uses up no attempt.",
     file: "python/cairn/_attempt.py",
-    find: " or (self._may_be_prepared and is_outage(error))",
+    find: " or is_outage(error)",
     replace: "",
   },
 ];
