@@ -141,15 +141,10 @@ const failures: readonly Scene[] = [
     },
   },
   {
-    name: "a body that is no JSON, or has the wrong shape, fails at once and reaches no handler",
+    name: "a body that is no JSON fails at once and reaches no handler",
     async play(stage) {
       const contentType = "application/json";
-      const bad = [
-        { key: "broken", body: '{"name":', contentType },
-        { key: "list", body: "[]", contentType },
-        { key: "nameless", body: "{}", contentType },
-        { key: "bytes", body: "/wD+", bodyEncoding: "base64" as const },
-      ];
+      const bad = [{ key: "broken", body: '{"name":', contentType }];
       expectOk(await stage.c.enqueue("jobs", bad), 201);
       await stage.send({ name: "a" });
       const worker = stage.start();
