@@ -33,7 +33,7 @@ from ._bodies import plain
 from ._database import Connection, Database, advising_on_outbox
 from ._errors import Interrupted, RetryLater, cut, log, reason_of
 from ._job import RESULT_HEADER, Lease, worker_name
-from ._outbox import HAS_EXPIRED, Row, as_json, put_result, short_text
+from ._outbox import HAS_EXPIRED, Row, as_json, fitted, put_result, short_text
 
 _KEPT_SECONDS = 7 * 86_400
 # A relay rounds a job's times up to seconds, and clocks differ.
@@ -147,10 +147,10 @@ def _read_own(db: Connection, job_id: Any) -> dict[str, Any] | None:
 def encoded(value: Any, most_bytes: int, encode: Callable[[Any], str]) -> dict[str, str]:
     """A result never makes its job fail. A value that can't be kept becomes a reason."""
     try:
-        text = encode(value)
+        text = fitted(encode(value), most_bytes)
     except Exception as error:
         return {"reason": cut(f"its value can't be encoded as JSON: {error!r}", 1024)}
-    if len(text) > most_bytes:
+    if len(text.encode()) > most_bytes:
         return {"reason": f"its value has more than {most_bytes} bytes of JSON: store it elsewhere, and return its id"}
     return {} if value is None else {"value": text}
 
@@ -318,7 +318,7 @@ def _expiry_of(job: dict[str, Any], sent_at: float) -> int | None:
 
 def _value_of(value: Any) -> str:
     kept = encoded(value, _VALUE_BYTES, _exact_json)
-    return f'{{"value": {kept.get("value", "null")}, "reason": {as_json(kept.get("reason"))}}}'
+    return as_json({"value": json.loads(kept.get("value", "null")), "reason": kept.get("reason")})
 
 
 def _exact_json(value: Any) -> str:
