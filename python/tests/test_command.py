@@ -61,7 +61,7 @@ def test_a_suspect_runs_beside_no_last_attempt_of_another_app_of_the_command(sta
 
         other = cairn.App(lib.database)
         app.queue("orders", max_deliveries=2).handler(lambda job, tx: (print("waiting"), sys.stdin.readline()))
-        other.queue("mails", max_deliveries=2).handler(concurrency=2)(lambda job, tx: None)
+        other.queue("mails", max_deliveries=2).handler(concurrency=2, lease_seconds=2)(lambda job, tx: None)
     """
     last = service.send("orders", "last", attempts=1)
     worker = stage.start(source, "-m", "cairn", "jobs:app", "jobs:other")

@@ -218,8 +218,55 @@ def test_a_job_that_may_have_crashed_a_worker_runs_beside_no_other_last_attempt(
     suspect.until_held()
 
     last, first = shop.send("last", attempts=1), shop.send("first")
-    until(lambda: first.state == "done")
+    clock.until_pauses(30)
+    assert first.state == "waiting"
+    until(lambda: clock.advance(1) or first.state == "done")
     assert "last 2" not in shop.attempts
     suspect.let_go()
     until(lambda: clock.advance(0.05) or last.state == "done")
     shop.expect_handled("running", "suspect", "last", "first")
+
+
+def crashed(service, shop, *bodies):
+    """Jobs that a killed worker has had."""
+    holds = [shop.hold(body, attempts=1) for body in bodies]
+    for body in bodies:
+        job_of(service, body).has_lost_lease = True
+    return holds
+
+
+def test_after_a_crash_each_job_runs_alone_and_waits_30_s_for_a_long_one(stage, service, clock):
+    shop = Shop(stage, concurrency=4, lease_seconds=600)
+    long = shop.hold("long")
+    stage.work()
+    long.until_held()
+    with service.lock:
+        a, b = crashed(service, shop, "a", "b")
+    until(lambda: job_of(service, "a").state == "leased")
+    clock.until_pauses(30)
+    assert shop.attempts == ["long 1"]
+    clock.advance(30)
+    a.until_held()
+
+    new = shop.send("new")
+    clock.until_pauses(30)
+    assert new.state == "waiting"
+    clock.advance(30)
+    service.until_ended(new)
+    assert job_of(service, "b").state == "waiting"
+    for hold in (a, b, long):
+        hold.let_go()
+    until(lambda: clock.advance(0.05) or b.has_left)
+    assert shop.attempts == ["long 1", "a 2", "new 1", "b 2"]
+
+
+def test_after_five_minutes_suspects_run_together_so_that_one_may_wait_for_another(stage, service, clock):
+    shop = Shop(stage, concurrency=3, lease_seconds=600)
+    parent, *children = crashed(service, shop, "parent", "a", "b")
+    stage.work()
+    parent.until_held()
+    clock.advance(299)
+    clock.until_pauses(30)
+    assert shop.attempts == ["parent 2"]
+    until(lambda: clock.advance(0.05) or all(child.jobs for child in children))
+    assert not parent.has_left

@@ -239,3 +239,24 @@ def test_an_async_read_and_cancel_join_the_transaction_of_a_request(stage):
         await tx.bind.dispose()
 
     asyncio.run(request())
+
+
+@pytest.mark.parametrize(("of_queue", "of_function"), [({"max_deliveries": 1}, {}), ({}, {"max_deliveries": 1})])
+def test_a_stuck_job_has_no_last_attempt_and_waits_until_it_is_cancelled(stage, service, of_queue, of_function):
+    last = []
+
+    def run(tx, item):
+        last.append(cairn.current_job().is_last_attempt)
+        raise ValueError("no stock")
+
+    job_id = define(stage, tasks_of(stage, **of_queue), run, **of_function).send_now("tea")
+    stage.relay()
+    [job] = service.jobs
+    job.fields["group"] = "order"
+    stage.work()
+    for attempts in (1, 2):
+        until(lambda n=attempts: (result := stage.app.result(job_id)).attempts == n and result.state != "running")
+        assert stage.app.result(job_id).state == "waiting"
+        job.due_at = 0 if attempts == 1 else job.due_at
+    assert last == [False, False]
+    assert stage.app.cancel(job_id) == "cancelled"

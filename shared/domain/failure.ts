@@ -1,5 +1,5 @@
 /** Deliveries that fail. Rules: `docs/guides/retries.md`. */
-import { deliveriesOf, lastDeliveryOf, type MessageBatch, messageStateAt } from "./message-batch.ts";
+import { deliveriesOf, isAhead, lastDeliveryOf, type MessageBatch, messageStateAt } from "./message-batch.ts";
 import type { QueueSettings } from "./queue.ts";
 
 /** Why the last failed delivery of a message has failed, in the words of its consumer. */
@@ -18,3 +18,24 @@ export const mustBeAlone = (batch: MessageBatch, index: number, settings: QueueS
   const deliveries = deliveriesOf(messageStateAt(batch, index));
   return deliveries > 0 && deliveries + 1 === lastDeliveryOf(batch, index, settings);
 };
+
+/**
+ * Whether an available message may have ended its consumer's process, because its lease has run out. It remains a suspect if it
+ * is given back uncounted and without a delay (see `undoLease`), and while it is stuck.
+ */
+export const isSuspect = (batch: MessageBatch, index: number): boolean => {
+  const [message, deliveries] = [messageStateAt(batch, index), batch.suspects?.[index]];
+  if (message.state !== "available") return message.state === "leased" && !isAhead(message);
+  if (deliveries !== undefined && batch.stuck?.[index] !== undefined) return true;
+  return deliveries === message.deliveries && message.visibleAtMs <= batch.version;
+};
+
+export const withSuspect = (batch: MessageBatch, index: number): MessageBatch => ({
+  ...batch,
+  suspects: { ...batch.suspects, [index]: deliveriesOf(messageStateAt(batch, index)) },
+});
+
+export const withLimit = (batch: MessageBatch, indexes: readonly number[], limit: number | undefined): MessageBatch =>
+  limit === undefined
+    ? batch
+    : { ...batch, limits: { ...batch.limits, ...Object.fromEntries(indexes.map((index) => [index, limit])) } };

@@ -1,10 +1,8 @@
 /** The defaults that a consumer applies to each job. */
 import type { Delivery } from "../api.ts";
-import type { Message } from "../message.ts";
 import { keepEnd } from "../results.ts";
 import { HANDLER_TIMEOUT_SECONDS } from "../retry-policy.ts";
 import { RESULTS_PER_TRANSACTION } from "../sending/limits.ts";
-import { warnOnce } from "../warn.ts";
 
 interface Leased {
   readonly form: Delivery & { readonly deliveryId: string };
@@ -29,15 +27,6 @@ export const SLOW_CALLS: Readonly<Record<CallKind, { readonly seconds: number; r
 /** Call it before any code of the user gets the message. */
 export const keepEndOfKey = ({ form, lost }: Leased): void => {
   if (form.key !== undefined) keepEnd(lost.signal, form.deliveryId);
-};
-
-export const warnOfUnreachableLimit = ({ form }: Leased, { queue }: Message, limit: number): void => {
-  const most = form.declared?.maxDeliveries;
-  if (!most || limit <= most) return;
-  warnOnce(
-    "CAIRN_MAX_DELIVERIES",
-    `queue ${queue} gives a job ${most} attempts, so its consumer's higher maxDeliveries has no effect: pass it to declare() instead`,
-  );
 };
 
 /** The end of each job with a key takes room in its transaction. One that is too large would be refused only after its handler has run. */

@@ -21,6 +21,8 @@ export interface Item<T> {
   readonly message: Message<T>;
   /** This is the last delivery that the consumer's `maxDeliveries` allows. */
   readonly isLast: boolean;
+  /** That limit, if it is above the queue's. A release tells it to the service. */
+  readonly raisedLimit?: number | undefined;
 }
 
 export type Report = (error: unknown, message?: Message) => void;
@@ -54,7 +56,7 @@ export class Failures<T> {
   readonly outages: Outages;
   /** The messages that have failed without using up a delivery, by sequence, and how often each was excused. */
   readonly #suspects = new Map<string, number>();
-  /** Why last deliveries have failed, by sequence. If a COMMIT fails, the rollback returns its message before it can be rejected. */
+  /** Why last deliveries have failed, by sequence and number. If a COMMIT fails, the rollback returns its message before it can be rejected. */
   readonly #lastReasons = new Map<string, string>();
 
   constructor(controls: HandlerControls<T>, database: Watched | undefined) {
@@ -86,12 +88,20 @@ export class Failures<T> {
     this.#suspects.delete(form.sequence);
   }
 
-  /** The reason for rejecting a message that has come again after its last delivery. */
-  reasonAfterLast({ form }: Leased, limit: number): string {
-    return (
-      this.#lastReasons.get(form.sequence) ??
-      `its attempts are used up: delivery ${limit} has failed, or its process has ended`
-    );
+  /** Applies the consumer's own limit. A job that a crash has taken past it still runs, because it may be only a victim. */
+  itemOf(leased: Leased, message: Message<T>, report: Report): Item<T> {
+    const { stuck, stuckCause, declared } = leased.form;
+    const limit = this.controls.maxDeliveries(message, report);
+    if (stuck || limit === undefined) return { leased, message, isLast: stuck === true };
+    const { lastDelivery: _, ...rest } = message;
+    const isLast = message.deliveryCount >= limit;
+    const raisedLimit = limit > (declared?.maxDeliveries || Number.POSITIVE_INFINITY) ? limit : undefined;
+    return { leased, message: isLast && !stuckCause ? { ...rest, lastDelivery: true } : rest, isLast, raisedLimit };
+  }
+
+  /** Why the last delivery has failed, if the message has returned before this consumer could reject it. */
+  reasonAfterLast({ form }: Leased): string | undefined {
+    return form.stuck ? undefined : this.#lastReasons.get(`${form.sequence} ${form.deliveryCount - 1}`);
   }
 
   async judge({ items, error, hasStarted }: Failure<T>, report: Report): Promise<Verdict> {
@@ -122,7 +132,7 @@ export class Failures<T> {
     if (error instanceof Reject) return { redelivery: { reason } };
     if (isLast) {
       if (this.#lastReasons.size > REASONS_REMEMBERED) this.#lastReasons.clear();
-      this.#lastReasons.set(leased.form.sequence, reason);
+      this.#lastReasons.set(`${leased.form.sequence} ${message.deliveryCount}`, reason);
       return { redelivery: { reason }, rejection: reason };
     }
     const delaySeconds = this.controls.delaySeconds(message, error, report);

@@ -11,7 +11,7 @@ export const consumerRoutes = {
     // The handler confirms the commit before it leases anything.
     confirms: false,
     body: acquireBody
-      .pick({ maxMessages: true, maxPerGroup: true, leaseSeconds: true })
+      .pick({ maxMessages: true, maxPerGroup: true, leaseSeconds: true, isolate: true })
       .extend({ xid })
       .meta({ examples: [{ xid: "1.0a." }] }),
     summary: "Commit a prepared branch, and acquire the next messages",

@@ -149,6 +149,58 @@ describe("a delivery is alone", () => {
   });
 });
 
+describe("with isolate", () => {
+  const next = async (queue: string, more = {}) =>
+    expectOk(await c.acquire(queue, { maxMessages: 10, isolate: true, ...more })).deliveries;
+
+  it.each([
+    ["in one record", [numbers(4)]],
+    ["in records of their own", numbers(4).map((message) => [message])],
+  ])("each message whose lease has run out comes alone, or is skipped: %s", async (_, calls) => {
+    const { queue } = await queuesWith(calls, { maxDeliveries: 20 });
+    await take(c, queue, 2);
+    service.wait(31_000);
+    const first = await next(queue);
+    expect(shown(first)).toEqual(["0 alone"]);
+    await c.release(idsOf(first), { countDelivery: false });
+    expect(shown(await next(queue, { skipLastDeliveries: true }))).toEqual(["2", "3"]);
+    for (const expected of ["0 alone", "1 alone"]) expect(shown(await next(queue))).toEqual([expected]);
+  });
+
+  it.each([
+    ["has failed", {}],
+    ["has asked to wait", { countDelivery: false, delaySeconds: 1 }],
+  ])("a message that %s is no suspect any more", async (_, how) => {
+    const { queue } = await queuesWith([numbers(1)], { maxDeliveries: 20 });
+    await take(c, queue);
+    service.wait(31_000);
+    await c.release(idsOf(await next(queue)), how);
+    service.wait(5_000);
+    expect(shown(await next(queue))).toEqual(["0"]);
+  });
+
+  it("a stuck message that has ended its process comes alone each hour, and is not called the last", async () => {
+    const { queue } = await queuesWith([numbers(1)], { maxDeliveries: 2, deadLetterQueue: null });
+    for (const _ of [1, 2]) {
+      await next(queue);
+      service.wait(31_000);
+    }
+    expect(await next(queue)).toEqual([]);
+    service.wait(3_601_000);
+    const [retry] = await next(queue);
+    expect(retry).toMatchObject({ alone: true, stuck: true, stuckCause: "no-dead-letter-queue" });
+    expect(retry).not.toHaveProperty("lastDelivery");
+  });
+});
+
+it("a delivery is not the last if the dead-letter queue is full", async () => {
+  const failed = await newQueue(c, ["full"], { maxMessages: 1 });
+  const queue = await newQueue(c, ["a"], { deadLetterQueue: failed, maxDeliveries: 1 });
+  const [delivery] = await take(c, queue);
+  expect(delivery).toMatchObject({ stuckCause: "dead-letters-full" });
+  expect(delivery).not.toHaveProperty("lastDelivery");
+});
+
 describe("the reason of a rollback", () => {
   it("is the note of a message that has no delivery left, unless it is that of an earlier delivery", async () => {
     const { queue, failed } = await queuesWith([numbers(2)], { maxDeliveries: 2 });

@@ -253,7 +253,7 @@ test("each request field of these routes is known to the check of rights", () =>
     message.contentType message.correlationId message.deduplicationId message.delaySeconds message.deliveryMode message.group
     message.headers message.key message.maxPerTenant message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle
     state timeZone timeoutSeconds timers.at timers.cancel timers.cron timers.inSeconds timers.key timers.message timers.timeZone
-    mark message.mark message.expired cancel progress progress.deliveryId progress.value skipLastDeliveries
+    mark message.mark message.expired cancel progress progress.deliveryId progress.value skipLastDeliveries isolate maxDeliveries
     id afterCohort message.cohort timers.afterCohort timers.timeoutSeconds
     ahead early startedAfterMs runs runs.startedAfterMs runs.durationMs commit.runs commit.runs.startedAfterMs commit.runs.durationMs
     waitSeconds job join lastDelivery unreadable results results.deliveryId results.reason results.value`;

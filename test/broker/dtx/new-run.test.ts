@@ -65,6 +65,7 @@ describe("a new run", () => {
       messageIdBase: "m".repeat(12),
       enqueuedAtMs: 1_800_000_000_000,
       deliveries: 1e9,
+      stuckCause: "no-dead-letter-queue",
       declared: { maxDeliveries: 1000, handlerTimeoutSeconds: 900 },
       lease: { token: "t".repeat(11), expiresAtMs: 1_800_000_000_000 },
     });

@@ -99,7 +99,9 @@ describe.each(Object.entries(ways))("after %s", (_, fail) => {
     service.wait(HOUR_MS - 60_000);
     expect(await next(queue)).toEqual([]);
     service.wait(61_000);
-    expect(await next(queue)).toMatchObject([{ body: "a", deliveryCount: 2, lastDelivery: true, stuck: true }]);
+    const retried = await next(queue);
+    expect(retried).toMatchObject([{ body: "a", deliveryCount: 2, stuck: true }]);
+    expect(retried[0]).not.toHaveProperty("lastDelivery");
   });
 
   it.each([[[["pay", "ship"]]], [[["pay"], ["ship"]]]])("a group that was sent as %j waits", async (calls) => {

@@ -26,7 +26,7 @@ it("gives each job its attempts, and keeps the last error in the dead letter", (
 
     await bench.expectEnd(["good:1", "late:3"], ["bad", "bad:1", "bad:2", "bad:9"]);
     expect([...lastOnes].sort()).toEqual(
-      ["bad in 4", "bad:1 in 1", "bad:2 in 2", "bad:9 in 4", "good:1 in 1", "late:3 in 3"].sort(),
+      ["bad in 4", "bad:1 in 1", "bad:2 in 2", "bad:9 in 9", "good:1 in 1", "late:3 in 3"].sort(),
     );
     const dead = (await bench.messagesOn("dead")).map(
       ({ body, deadLetter }) => `${JSON.parse(body)} ${deadLetter?.reason} ${deadLetter?.note?.split("\n")[0]}`,
@@ -35,11 +35,11 @@ it("gives each job its attempts, and keeps the last error in the dead letter", (
       "bad max-deliveries Error: no 4",
       "bad:1 rejected Error: no 1",
       "bad:2 rejected Error: no 2",
-      "bad:9 max-deliveries Error: no 4",
+      "bad:9 rejected Error: no 9",
     ]);
   }));
 
-it("doesn't run a job again whose process has ended in its last delivery", () =>
+it("runs a job again whose process has ended in its last delivery", () =>
   forEach(
     some(handlerKinds, 1).filter((kind) => !/handler/i.test(kind)),
     { maxDeliveries: 5 },
@@ -52,9 +52,9 @@ it("doesn't run a job again whose process has ended in its last delivery", () =>
       await bench.service.advanceTime(6);
       bench.start(({ body }, { write }) => ran.push(body) && write(), { maxDeliveries: byBody });
 
-      await bench.expectEnd(["crashed:2"], ["crashed:1"]);
-      expect(ran).toEqual(["crashed:2"]);
-      expect(bench.errors).toEqual([expect.stringContaining("its attempts are used up: delivery 1")]);
+      await bench.expectEnd(["crashed:1", "crashed:2"]);
+      expect(ran).toEqual(["crashed:1", "crashed:2"]);
+      expect(bench.errors).toEqual([]);
     },
   ));
 

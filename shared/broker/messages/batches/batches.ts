@@ -101,7 +101,7 @@ export type MessageStats = Pick<
 const LEASE_BYTES = 96;
 
 /** The fields that a delivery adds in a response are shorter than this. */
-const DELIVERY_BYTES = 556;
+const DELIVERY_BYTES = 592;
 
 /** Payloads are kept for this time after the retention, since a branch may still hold their messages. */
 const PAYLOAD_REMAINS_SECONDS = 7 * 86_400;
