@@ -176,7 +176,7 @@ def test_a_job_that_may_have_killed_a_worker_runs_beside_no_last_attempt_of_any_
         running.discard(job.body)
 
     for name in ("orders", "mails", "reports"):
-        stage.app.queue(name, max_deliveries=2).handler(concurrency=2)(handle)
+        stage.app.queue(name, max_deliveries=2).handler(concurrency=2, lease_seconds=2)(handle)
         service.send(name, name, attempts=1).has_lost_lease = True
     stage.work()
     service.until_ended(service.send("orders", "fresh"))

@@ -161,6 +161,7 @@ function queueCalls(call: Call) {
       body: {
         maxMessages?: number;
         maxPerGroup?: number;
+        isolate?: boolean;
         waitSeconds?: number;
         leaseSeconds?: number;
         settle?: "explicit" | "none";
