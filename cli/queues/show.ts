@@ -200,6 +200,7 @@ const stepsFor = (
     case "store-held":
     case "outbox":
     case "throttled":
+    case "priority":
       return [];
   }
 };

@@ -29,6 +29,7 @@ export const handler = route(queueRoutes["queues/list"], async (context, { query
         ...(free?.messages !== undefined && { freeMessages: free.messages }),
         ...(free?.bytes !== undefined && { freeBytes: free.bytes }),
         ...(queue.throttledAtMs !== undefined && { throttledAt: isoTime(queue.throttledAtMs) }),
+        ...(queue.priorityIgnoredAtMs !== undefined && { priorityIgnoredAt: isoTime(queue.priorityIgnoredAtMs) }),
         ...(pushFailure && { pushFailure: { since: isoTime(pushFailure.sinceMs), reason: pushFailure.reason } }),
       }),
     ),

@@ -13,6 +13,7 @@ from ._errors import CairnError, log
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, integer, row_of, short_text
 from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of, signature_of
+from ._priorities import Lanes
 from ._service import Service
 from ._trace import trace_headers
 
@@ -56,6 +57,7 @@ class Queue(Generic[T]):
         self._settings = settings
         # Settings that nobody has asked for, and that only a new queue can get.
         self._if_new: dict[str, Any] = {}
+        self._lanes = Lanes(service, name, (settings or {}).get("priorities"))
         self._handling: Handling | None = None
         self._crons = Crons(service, name, database._time_zone)
         # A worker calls it at its start. It raises if the queue's functions can't run.
@@ -113,7 +115,12 @@ class Queue(Generic[T]):
 
     def _row_of(self, body: Any, options: Mapping[str, Any]) -> Row:
         text = self._body.write(body, options.get("content_type") or options.get("contentType"))
-        return row_of(self.name, text, options, trace_headers())
+        return self._row_with(text, options)
+
+    def _row_with(self, text: str | bytes, options: Mapping[str, Any]) -> Row:
+        row = row_of(self.name, text, options, trace_headers())
+        self._lanes.check(options, creates_queue=self._settings is not None and self._handling is not None)
+        return row
 
     @overload
     def handler(self, function: Callable[Concatenate[Job[T], ...], R], /) -> Callable[Concatenate[Job[T], ...], R]: ...

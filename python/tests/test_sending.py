@@ -55,7 +55,7 @@ def test_each_option_reaches_the_outbox_even_if_it_is_zero_or_empty(stage, clock
         ({"at": soon}, {"delaySeconds": 60, f"at={round(soon.timestamp() * 1000)}": None}),
         ({"at": now}, {}),
     ]
-    orders = stage.app.queue("orders")
+    orders = stage.app.queue("orders", priorities=3)
     with stage.lib.begin() as tx:
         for options, _ in rows:
             stage.lib.send(orders, tx, 1, **options)
@@ -74,6 +74,7 @@ def test_what_the_relay_would_set_aside_is_refused_before_the_commit(stage):
         ({"key": "a", "deduplication_id": "b"}, "a message with a key can't"),
         ({"key": "a", "delivery_mode": "transient"}, "a message with a key can't"),
         ({"tenant": "a", "group": "g"}, "can't have a group"),
+        ({"tenant": "a", "group": "g", "key": "g"}, "can't have a group"),
         ({"max_per_tenant": 1}, "needs a tenant"),
         ({"ttl_seconds": 0}, "ttl_seconds must be an integer from 1"),
         ({"content_type": "text/plain"}, "must be bytes"),
@@ -90,6 +91,37 @@ def test_what_the_relay_would_set_aside_is_refused_before_the_commit(stage):
             with pytest.raises(ValueError, match=text):
                 stage.lib.send(orders, tx, body)
     assert stage.outbox() == []
+
+
+def test_a_priority_that_its_queue_would_ignore_is_refused(stage, service):
+    service.queues["plain"] = {}
+    plain, lanes = stage.app.queue("plain", declare=False), stage.app.queue("lanes", priorities=3)
+    # Its worker has yet to create the queue.
+    ping = stage.app.tasks("new")(lambda tx: None, name="ping")
+    with pytest.raises(ValueError, match="queue plain has no priorities"):
+        plain.send_now(1, priority=9)
+    with pytest.raises(ValueError, match="queue new has no priorities"):
+        ping.options(priority=9).send_now()
+    with pytest.raises(ValueError, match="must be 4 to 6 for a job with a group"):
+        lanes.send_now(1, priority=9, group="g", key="g")
+    assert stage.outbox() == []
+    plain.send_now(1, priority=4)
+    lanes.send_now(2, priority=9, key="k")
+    lanes.send_now(3, priority=6, group="g")
+    assert bodies_in(stage) == [1, 2, 3]
+
+
+def test_a_priority_is_sent_if_another_program_may_have_given_the_queue_its_lanes(stage, service):
+    service.queues["theirs"] = {"priorities": 2}
+    theirs, missing = stage.app.queue("theirs"), stage.app.queue("missing")
+    silent = stage.app.tasks("silent")(lambda tx: None, name="ping").options(priority=9)
+    for queue in (theirs, theirs, missing, missing):
+        queue.send_now(1, priority=9)
+    service.lose_answer("settings")
+    silent.send_now()
+    silent.send_now()
+    assert len(stage.outbox()) == 6
+    assert [call.step for call in service.calls] == ["settings"] * 3
 
 
 def test_a_send_without_a_transaction_is_refused(new_stage):

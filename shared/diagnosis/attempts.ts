@@ -5,7 +5,10 @@ import { type Api, allOf, nullIfMissing, PAGE } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { API_TERMS, counted, oneLine } from "./words.ts";
 
-export type Job = Pick<Message, "stuck" | "stuckCause" | "lastDelivery" | "group" | "key" | "deadLetter">;
+export type Job = Pick<
+  Message,
+  "stuck" | "stuckCause" | "lastDelivery" | "group" | "groupNamed" | "key" | "deadLetter"
+>;
 
 const CAUSES = {
   group: "a group waits for its failed job",
@@ -15,8 +18,8 @@ const CAUSES = {
 };
 
 /** A key alone promises no order, and neither do dead letters. */
-export const waitingGroup = ({ group, key, deadLetter }: Job): string | undefined =>
-  group === undefined || group === key || deadLetter ? undefined : oneLine(group, 40);
+export const waitingGroup = ({ group, groupNamed, key, deadLetter }: Job): string | undefined =>
+  group === undefined || (group === key && !groupNamed) || deadLetter ? undefined : oneLine(group, 40);
 
 /** "the dead-letter queue is full, and the group order-1 waits for it". The cause may have ended since the job got stuck. */
 export const whyStuck = (job: Job): string => {

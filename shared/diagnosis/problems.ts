@@ -44,6 +44,7 @@ const kinds = [
   "waiting",
   "outbox",
   "throttled",
+  "priority",
   "failed",
   "dead-letters",
 ] as const;
@@ -79,6 +80,7 @@ export const onlyWaits = (problems: readonly Problem[]): boolean =>
   problems.length > 0 && problems.every(({ problem }) => problem === "waiting");
 
 const THROTTLED_MS = 600_000;
+const IGNORED_MS = 86_400_000;
 
 /** What an operator should know, although it blocks nothing yet: a pause becomes a problem with the first message. */
 export const notesOf = ({ depth, paused, push }: ListedQueue, terms = API_TERMS): string[] => {
@@ -181,6 +183,13 @@ const describe: Readonly<
   throttled({ listed: { throttledAt } }, _, nowMs) {
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;
     return `throttled by DynamoDB ${age(throttledAt, nowMs)} ago`;
+  },
+  priority({ listed: { priorityIgnoredAt: at, priorities } }, terms, nowMs) {
+    if (at === undefined || nowMs - Date.parse(at) > IGNORED_MS) return undefined;
+    const why = priorities
+      ? "it had a group: leave out one of them"
+      : "the queue has no priorities: leave it out, or declare a new queue with priorities";
+    return `ignored the priority of a ${terms.message} ${age(at, nowMs)} ago, because ${why}`;
   },
   failed({ deadLetters }, terms) {
     if (deadLetters === undefined) return undefined;

@@ -15,7 +15,7 @@
  */
 import { waitsUntil } from "./delay-index.ts";
 import { gapLifeMs } from "./horizon.ts";
-import { effectiveStateOf, hasExpired, type MessageBatch, type MessageState } from "./message-batch.ts";
+import { effectiveStateOf, hasExpired, type MessageBatch, type MessageState, takesTurns } from "./message-batch.ts";
 import type { QueueSettings } from "./queue.ts";
 import { limitedName } from "./tenant-spans.ts";
 
@@ -46,6 +46,8 @@ export interface Entry {
   readAtMs: number;
   /** When the batch has a message or an expired one, unless it waits for its group or tenant. */
   dueAtMs: number;
+  /** That time may be the end of a pause, after which the batch waits for its turn. */
+  takesTurns: boolean;
   auditAtMs: number;
   /** `running`: a message is leased or held. `expired`: all messages have expired, so a search removes the batch. */
   state: "waiting" | "running" | "expired";
@@ -183,6 +185,7 @@ export class Outline {
     entry.validFrom = read.number;
     entry.state = stateOf(batch, this.settings, read.atMs);
     entry.dueAtMs = dueAtMsOf(batch, this.settings, read.atMs);
+    entry.takesTurns = entry.state === "waiting" && takesTurns(batch);
     const start = this.endBefore(entry.position);
     if (start === entry.position) entry.gap = "none";
     const isWhole = from <= start || entry.gap === "none";
@@ -220,6 +223,7 @@ export class Outline {
       validFrom: read.marks === this.#marks ? 0 : this.#reads + 1,
       readAtMs: 0,
       dueAtMs: 0,
+      takesTurns: false,
       auditAtMs: NEVER,
       state: "waiting",
       gap: position === this.#seenEnd ? "none" : "open",

@@ -32,7 +32,7 @@ export function JobTable<Row extends Job>({ jobs, withQueue, checkboxOf, actions
   const has = (field: keyof Job): boolean => jobs.some((job) => job[field] !== undefined);
   // Beside the buttons, long names would make the table scroll, and the buttons would cover the state.
   const hasRoom = actionsOf === undefined;
-  const hasGroups = jobs.some(({ group, key }) => group !== key);
+  const hasGroups = jobs.some(({ group, key, groupNamed }) => group !== key || groupNamed);
   const nameOf = (job: Row): VNode => (
     <span class="inline">
       {checkboxOf?.(job)}

@@ -27,7 +27,7 @@ export const deliveryRoutes = {
     body: releaseBody,
     summary: "Release deliveries",
     description: [
-      "Returns the messages to their original positions. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note. If no dead-letter queue takes it, or its group waits for it (`groupsWait`), it stays, and returns after an hour. The others show `reason` as their `lastFailure` for 7 days, if their delivery counts.",
+      "Returns the messages to their original positions. After a delay, one without a `group` takes its turn by the time at which it became due. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note. If no dead-letter queue takes it, or its group waits for it (`groupsWait`), it stays, and returns after an hour. The others show `reason` as their `lastFailure` for 7 days, if their delivery counts.",
       "With `countDelivery: false` the delivery does not count, and the call neither dead-letters nor drops. Use it for a message that no handler has seen: its next delivery has the same `deliveryCount` and `redelivered`, and a new id.",
       whoSettles,
       outsideBranches,

@@ -6,6 +6,7 @@ import { type RoutingContext, routeMessages } from "../exchanges/router.ts";
 import { admit } from "../messages/admit.ts";
 import { newMessageIdBase } from "../messages/batches/batches.ts";
 import { enqueue, fitsOneTransaction } from "../queues/append/enqueue.ts";
+import { noteIgnoredPriorities } from "./ignored-priorities.ts";
 
 /**
  * Stores the messages of an outbox's rows in one transaction. It keeps no outcome, so the context's extra writes must prevent a repetition.
@@ -18,6 +19,7 @@ export const enqueueRows = async (context: RoutingContext, outgoing: readonly Ou
   for (const one of outgoing) {
     const found = await routeMessages(context, one, one.messages, newMessageIdBase(), "find");
     if (isRefusal(found) || checkDelays(found) !== undefined) return false;
+    await noteIgnoredPriorities(context, found.targets);
     routings.push(found);
   }
   const messages = routings.flatMap((routing) => routing.messages);

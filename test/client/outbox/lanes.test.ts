@@ -206,6 +206,17 @@ it("takes full hand-overs beside a missing queue, and empties that lane in a few
   expect([(await late.stats()).available, errors.length]).toEqual([1_500, 1]);
 });
 
+it("keeps a row's group that equals its key, unless the row has a tenant", async () => {
+  const { db, add, queue, errors } = await start();
+  await add("named", { key: "a", group: "a" });
+  await add("only a key", { key: "b" });
+  await add("of a tenant", { key: "c", group: "c", tenant: "t" });
+  await db.flush();
+  const named = (await Array.fromAsync(queue.jobs())).map(({ body, groupNamed }) => [body, groupNamed === true]);
+  expect(Object.fromEntries(named)).toEqual({ named: true, "only a key": false, "of a tenant": false });
+  expect(errors).toEqual([]);
+});
+
 it("makes a dead letter of an expired row, which absorbs no later job with its key", async () => {
   const { admin, db, add, queue, errors } = await start();
   await add("expired", { ttlSeconds: 60, key: "code", group: "code" });

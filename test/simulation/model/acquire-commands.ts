@@ -80,7 +80,11 @@ export const take = (
   const { partitions } = found.settings;
   const partitionOf = (d: shapes.Delivery) => Number(BigInt(d.sequence) % BigInt(partitions));
   const met = [...new Set(deliveries.map(partitionOf))];
-  const order = met.flatMap((partition) => available.filter((m) => m.partition === partition));
+  // A message without a group may wait for its turn after a pause. That depends on what its process has served before.
+  const mayWait = (m: Message) => m.hasPaused && (m.group === undefined || m.origin !== undefined);
+  const passed = available.filter((m) => mayWait(m) && !deliveries.some(({ body }) => body === m.body));
+  const inTurn = available.filter((m) => !passed.includes(m));
+  const order = met.flatMap((partition) => inTurn.filter((m) => m.partition === partition));
   const isSuspect = (m: Message | undefined) =>
     leaseMs !== undefined && m?.deliveries === found.settings.maxDeliveries - 1 && m.deliveries > 0;
   const isAlone = isSuspect(order[0]);
@@ -89,10 +93,11 @@ export const take = (
   expect(deliveries.map(({ alone }) => alone)).toEqual(marks);
   expect(order.slice(1, deliveries.length).some(isSuspect), "a suspect is not alone").toBe(false);
   // The search may have gone on in any partition that it had not met.
-  const rest = Map.groupBy(available, (m) => m.partition).entries();
+  const rest = Map.groupBy(inTurn, (m) => m.partition).entries();
   const unmet = [...rest].flatMap(([partition, [m]]) => (met.includes(partition ?? -1) ? [] : [m]));
   const next = order.length > deliveries.length ? [order[deliveries.length]] : unmet;
-  const endsEarly = isAlone || (deliveries.length > 0 && deliveries.length < max && next.some(isSuspect));
+  const endsEarly =
+    isAlone || (deliveries.length > 0 && deliveries.length < max && [...next, ...passed].some(isSuspect));
   if (!endsEarly) expect(deliveries.length, "number of deliveries").toBe(Math.min(max, available.length));
   expect(deliveries.map(({ body }) => body)).toEqual(order.slice(0, deliveries.length).map((m) => m.body));
   for (const [i, result] of deliveries.entries()) {

@@ -81,6 +81,7 @@ export class Broker {
   free(m: Message, delayMs = 0, hasLeaseRunOut = false): void {
     const visibleAtMs = this.nowMs + delayMs;
     Object.assign(m, { state: "available", lease: undefined, holder: undefined, visibleAtMs, hasLeaseRunOut });
+    m.hasPaused = delayMs > 0;
   }
 
   /** No dead-letter queue takes the failed messages of this queue. */
@@ -121,7 +122,7 @@ export class Broker {
     const visibleAtMs = this.nowMs + m.delayMs;
     const expiresAtMs = visibleAtMs + Math.min(m.ttlMs, orEver(queue.settings.messageTtlSeconds) * 1000);
     const dropAtMs = this.nowMs + orEver(queue.settings.retentionSeconds) * 1000;
-    const times = { putAtMs: this.nowMs, visibleAtMs, expiresAtMs, dropAtMs };
+    const times = { hasPaused: m.delayMs > 0, putAtMs: this.nowMs, visibleAtMs, expiresAtMs, dropAtMs };
     queue.messages.push(Object.assign(m, { state: "available", ...times }));
     queue.enqueued += 1;
     this.cohorts.enter(m);

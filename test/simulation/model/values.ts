@@ -40,6 +40,8 @@ export interface Message {
   /** It has expired, but may still be in the table until a call or the scheduled job finds it. */
   hasExpired?: boolean;
   hasLeaseRunOut?: boolean;
+  /** It has last become available at the end of a delay. */
+  hasPaused?: boolean;
   /** It has failed for good, and no dead-letter queue has taken it. */
   isStuck?: boolean;
 }

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, it } from "vitest";
-import { checkLanes } from "../../../shared/domain/enqueue.ts";
+import { checkOptions } from "../../../shared/domain/enqueue.ts";
 import { laneOfMessage, laneOfPartition, sortedByLaneAndTenant } from "../../../shared/domain/lanes.ts";
 import {
   defaultSettings,
@@ -42,9 +42,20 @@ it.each([
 it("a group is in the default lane, and a send may ask for no other", () => {
   const messages = [4, 2].map((priority) => messageOf("m", { priority, group: "g" }));
   expect(messages.map((message) => laneOfMessage({ priorities: 4 }, message))).toEqual([0, 0]);
-  const errorsOn = (queue: Queue) => checkLanes({ messages, targets: [{ queue, messages }] })?.errors;
+  const errorsOn = (queue: Queue) => checkOptions({ messages, targets: [{ queue, messages }] })?.errors;
   expect(errorsOn(queueOf(2))).toBeUndefined();
   expect(errorsOn(queueOf(4))).toEqual([{ path: "messages[1].priority", message: expect.stringContaining("3 to 4") }]);
+});
+
+it.each([2, 3, 4])("with %i lanes, a group may have exactly the priorities of the default lane", (priorities) => {
+  const queue = queueOf(priorities);
+  const isRefused = (priority: number): boolean => {
+    const messages = [messageOf("m", { priority, group: "g" })];
+    return checkOptions({ messages, targets: [{ queue, messages }] }) !== undefined;
+  };
+  expect(all.map((_, priority) => isRefused(priority))).toEqual(
+    all.map((one) => laneOfMessage({ priorities }, one) !== 0),
+  );
 });
 
 it("a search reads no partition of a lane together with one of another", () => {

@@ -10,6 +10,8 @@ export class Hints {
   readonly withShortFront = new Set<string>();
   /** Until when searches may assume that a job still waits for its key's retry, by the `messageIdBase` of its batch. */
   readonly behindRetries = new Map<string, { untilMs: number; readonly retry: BatchKey }>();
+  /** The time up to which each busy partition is served. See `due-retries.ts`. */
+  readonly servedUntil = new Map<string, number>();
   readonly outlines: Outlines;
 
   constructor(outlines = new Outlines()) {

@@ -12,6 +12,7 @@ import type { Context } from "../../base/context.ts";
 import { mapConcurrently } from "../../base/lists.ts";
 import { awaitTurn, LARGE_PAGE } from "../../base/turns.ts";
 import { type BatchRange, batchPages, batchQuery } from "../batches/batches.ts";
+import { DueRetries } from "./due-retries.ts";
 import { hintsOf } from "./hints.ts";
 import { IndexBuilder } from "./index-builder.ts";
 import { readInTurn } from "./reads.ts";
@@ -58,6 +59,7 @@ export class PartitionReader {
   readonly indexId: string | undefined;
   /** It needs no pick list to get past waiting batches. */
   readonly hasOutline: boolean = false;
+  readonly retries: DueRetries;
   readonly #context: Context;
   /** By position: whether each batch that the search has read in vain is running. */
   readonly #waiting = new Map<number, boolean>();
@@ -83,6 +85,7 @@ export class PartitionReader {
     this.partition = partition;
     this.beganAtMs = beganAtMs;
     this.indexId = epochOf(index);
+    this.retries = new DueRetries(context, partition, beganAtMs);
     this.#builder = new IndexBuilder(context, queue.settings, partition, index, beganAtMs);
     this.#rememberSpans();
   }

@@ -10,7 +10,7 @@ import {
   tenantOf,
 } from "../../../domain/lanes.ts";
 import { INLINE_RECORD_BYTES, MESSAGES_PER_BATCH } from "../../../domain/limits.ts";
-import { groupOf, type Message, type Properties } from "../../../domain/message.ts";
+import { groupOf, isInOrder, type Message, type Properties } from "../../../domain/message.ts";
 import type { BatchKey, MessageBatch, Payload } from "../../../domain/message-batch.ts";
 import type { Add } from "../../../domain/operation.ts";
 import {
@@ -91,6 +91,7 @@ export type MessageStats = Pick<
   | "delaySeconds"
   | "dueAtMs"
   | "group"
+  | "hasOnlyKey"
   | "senderId"
   | "cohortId"
   | "tenant"
@@ -346,16 +347,17 @@ const cohortIn = ([first]: readonly Message[]): Pick<Add, "cohortId"> => {
   return cohort === undefined ? {} : { cohortId: cohortIdOf(cohort) };
 };
 
-const groupIn = ([first]: readonly Message[]): { readonly group?: string } => {
+const groupIn = ([first]: readonly Message[]): Pick<Add, "group" | "hasOnlyKey"> => {
   const group = first && groupOf(first);
-  return group === undefined ? {} : { group };
+  if (first === undefined || group === undefined) return {};
+  return isInOrder(first.properties) ? { group } : { group, hasOnlyKey: true };
 };
 
 /** Builds a batch whose payload is stored already. Its messages are enqueued at `nowMs`. */
 export const createBatch = (
   queue: Queue,
   key: BatchKey,
-  { sizes, overheadBytes, group, senderId, cohortId, tenant, maxPerTenant, ...times }: MessageStats,
+  { sizes, overheadBytes, group, hasOnlyKey, senderId, cohortId, tenant, maxPerTenant, ...times }: MessageStats,
   messageIdBase: string,
   payload: Payload,
   nowMs: number,
@@ -370,6 +372,7 @@ export const createBatch = (
   dropAtMs: dropAtMs(queue.settings, nowMs),
   holds: {},
   ...(group !== undefined && { group }),
+  ...(hasOnlyKey && { hasOnlyKey }),
   ...(senderId !== undefined && { senderId }),
   ...(cohortId !== undefined && { cohortId }),
   ...(tenant !== undefined && { tenantId: tenantIdOf(tenant) }),

@@ -34,6 +34,10 @@ export class GroupSet {
     if (!this.has(group)) this.#names.add(group);
   }
 
+  delete(group: string): void {
+    this.#names.delete(group);
+  }
+
   addAll(other: GroupSet): void {
     for (const [id, digests] of other.#stored) this.#stored.set(id, digests);
     for (const group of other.#names) this.add(group);

@@ -200,7 +200,7 @@ class OutlineReader extends PartitionReader {
     const skipped = countSkipped(
       outline,
       nowMs,
-      (entry) => entry.tenant !== undefined || this.#waitsElsewhereUntil(entry, nowMs) > nowMs,
+      (entry) => entry.takesTurns || entry.tenant !== undefined || this.#waitsElsewhereUntil(entry, nowMs) > nowMs,
     );
     if (!outlines.isWorthKeeping(skipped, running.length)) outlines.close(outline, nowMs);
   }
@@ -243,12 +243,16 @@ class OutlineReader extends PartitionReader {
   #plan(position: number, end: number, limit: number, { found }: OutlineReads): Plan {
     const nowMs = this.#context.now();
     const near = this.#outline.near(nowMs);
+    const { passed, untilMs } = this.retries;
     const plan: Plan = { wanted: [], gaps: [], end, skipsUntilMs: NEVER, dueAtMs: NEVER, skipsWatched: false };
     for (let at = indexIn(near, position), left = limit; at < near.length; at++) {
       const entry = near[at] as Entry;
       if (entry.position >= plan.end) break;
       if (entry.gap === "open") plan.gaps.push({ from: this.#outline.endBefore(entry.position), to: entry.position });
-      const dueAtMs = isFirstOfGroup(entry) ? Math.max(entry.dueAtMs, this.#waitsElsewhereUntil(entry, nowMs)) : NEVER;
+      // The search needs only the first retries that it passes, in case it finds nothing else.
+      const isPassed = entry.takesTurns && passed.size > 0 && entry.dueAtMs > untilMs && entry.dueAtMs <= nowMs;
+      const mayRun = isFirstOfGroup(entry) && !isPassed;
+      const dueAtMs = mayRun ? Math.max(entry.dueAtMs, this.#waitsElsewhereUntil(entry, nowMs)) : NEVER;
       if (dueAtMs > nowMs) plan.dueAtMs = Math.min(plan.dueAtMs, dueAtMs);
       const isChecked = isWatched(entry) && (this.#checked.has(entry) || found.has(entry) || runsInSession(entry));
       if (dueAtMs <= nowMs || isChecked || checkAtMsOf(entry) <= this.beganAtMs) {
