@@ -96,7 +96,7 @@ describe("outcomes", () => {
     const ids = idsOf(again === undefined ? [] : [again]);
     expectOutcomes(await verb(ids), ids, [status]);
     service.wait(2_100);
-    expect(bodies(await take(c, queue))).toEqual([status === "released" ? "a" : "b"]);
+    expect(bodies(await drain(c, queue))).toEqual(status === "released" ? ["a", "b"] : ["b"]);
   });
 
   it.each(everyVerb)("%s: what was released is lost to the one that released it", async (_status, verb) => {

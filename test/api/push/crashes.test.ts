@@ -1,4 +1,5 @@
 // tags: not-on-postgres-store
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { messagesOf, type Pushed, pushing } from "./simulated.ts";
 
@@ -30,5 +31,19 @@ test("a message that a webhook refuses shows why, and is pushed at once when its
     status = 200;
     await orders.call("POST", "/queues/orders/delays/end", { sequences: ["0"] });
     await orders.until(async () => (await orders.call("GET", "/queues/orders")).stats.settled === "1", 10);
+  });
+});
+
+test("messages that a webhook keeps postponing don't starve the others", async () => {
+  const tried = new Set<string>();
+  const post = async (body: string) => {
+    tried.add(/job-\w+/.exec(body)?.[0] ?? "");
+    await sleep(1_000);
+    return new Response(null, { status: 422 });
+  };
+  await pushing({ post }, { maxDeliveries: 100, concurrency: 1 }, async ({ send, until }) => {
+    for (const message of messagesOf(30, "job-")) await send([message]);
+    await until(() => tried.size === 30, 35);
+    expect(tried.size).toBe(30);
   });
 });

@@ -29,7 +29,9 @@ const start = async (settings: Partial<QueueSettings> = {}, processCount = 1) =>
   const callFor = (body: string) => ({ deliveries: [leases.get(body) as Delivery], ...withoutSession });
   return {
     table,
-    pass: (ms: number): void => void (clock.nowMs += ms),
+    pass(ms: number): void {
+      clock.nowMs += ms;
+    },
     async send(bodies: readonly string[], propertiesOf = (_: string): Partial<Properties> => ({})): Promise<void> {
       const messages = bodies.map((body) => messageOf(body, propertiesOf(body)));
       answered(await enqueue(any(), [{ queue, messages }], undefined, () => ({ messages: [], completed: true })));
