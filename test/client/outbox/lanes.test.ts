@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { expect, it, vi } from "vitest";
+import type { MessagePage } from "../../../client/src/api.ts";
 import { intercept, useShops } from "../support/shop.ts";
 import { driver } from "../support/sql/database.ts";
 import { postgresOnly } from "../support/sql/server.ts";
@@ -207,12 +208,13 @@ it("takes full hand-overs beside a missing queue, and empties that lane in a few
 });
 
 it("keeps a row's group that equals its key, unless the row has a tenant", async () => {
-  const { db, add, queue, errors } = await start();
+  const { db, add, cairn, name, errors } = await start();
   await add("named", { key: "a", group: "a" });
   await add("only a key", { key: "b" });
   await add("of a tenant", { key: "c", group: "c", tenant: "t" });
   await db.flush();
-  const named = (await Array.fromAsync(queue.jobs())).map(({ body, groupNamed }) => [body, groupNamed === true]);
+  const { messages } = await cairn.connection.call<MessagePage>("GET", `/queues/${name}/messages`);
+  const named = messages.map(({ body, groupNamed }) => [JSON.parse(body), groupNamed === true]);
   expect(Object.fromEntries(named)).toEqual({ named: true, "only a key": false, "of a tenant": false });
   expect(errors).toEqual([]);
 });
