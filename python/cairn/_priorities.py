@@ -1,4 +1,4 @@
-"""Refuses a priority that its queue would ignore. Cairn gets a job only after the commit, which is too late for that."""
+"""Refuses a priority that its queue would ignore. Cairn gets a job only after the commit, which is too late."""
 
 from __future__ import annotations
 

@@ -5,8 +5,8 @@ import { isRefusal } from "../../domain/refusal.ts";
 import { type RoutingContext, routeMessages } from "../exchanges/router.ts";
 import { admit } from "../messages/admit.ts";
 import { newMessageIdBase } from "../messages/batches/batches.ts";
+import { noteIgnoredPriorities } from "../messages/ignored-priorities.ts";
 import { enqueue, fitsOneTransaction } from "../queues/append/enqueue.ts";
-import { noteIgnoredPriorities } from "./ignored-priorities.ts";
 
 /**
  * Stores the messages of an outbox's rows in one transaction. It keeps no outcome, so the context's extra writes must prevent a repetition.
