@@ -204,14 +204,14 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
-    name: "3: a handler's limit above its queue's is refused",
-    async play({ jobs, worker }) {
-      await jobs.declare({ maxDeliveries: 3 });
+    name: "3: a handler's limit above its queue's makes a later attempt the last",
+    async play({ jobs, send, worker, until, runsOf }) {
+      await jobs.declare({ maxDeliveries: 2 });
+      await send("order", () => FAIL);
+      worker({ maxDeliveries: 4 });
 
-      const refused = worker({ maxDeliveries: 5 });
-
-      expect(await refused.ended).toBe(1);
-      expect(refused.output()).toMatch(/max_?deliveries/i);
+      await until("order", FAILED);
+      expect(runsOf("order").map(({ isLast }) => isLast)).toEqual([false, false, false, true]);
     },
   },
   {
@@ -331,6 +331,16 @@ export const scenarios: readonly Scenario[] = [
     },
   },
   {
+    name: "8: a call that needs a key throws if it gets an id",
+    only: { language: "Node", because: "Python finds a job by its id, through the job's row of results." },
+    async play({ jobs }) {
+      await jobs.declare();
+      const { messageId } = await jobs.send("reminder", { delaySeconds: 600 });
+
+      await expect(jobs.cancelJob(messageId)).rejects.toThrow("is the messageId of a job");
+    },
+  },
+  {
     name: "9: a declaration without settings changes none, and says which stay",
     async play({ jobs, send, worker, until, settings }) {
       const rateLimit = { messages: 200, seconds: 60 };
@@ -380,7 +390,7 @@ export const scenarios: readonly Scenario[] = [
       await jobs.declare();
       await send("newsletter");
 
-      expect(await sendFromProgram("reset", { priority: 9 })).toMatch(/refused.*priorit/);
+      expect(await sendFromProgram("reset", { priority: 9 }, { declare: {} })).toMatch(/refused.*priorit/);
 
       worker();
       await untilRun("newsletter");

@@ -77,6 +77,7 @@ process.once("SIGTERM", async () => {
 
 if (setup.send) {
   const { kwargs, options } = setup.send;
+  if (setup.declare) await cairn.queue("jobs").declare(setup.declare);
   const sent = db.transaction((tx) => tx.send("jobs", { task: "run", kwargs }, options));
   await sent.catch((error) => console.log(`refused: ${error}`));
   await cairn.stop();
