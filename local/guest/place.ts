@@ -66,6 +66,6 @@ function refuse(caller: Caller, database: unknown): never {
   if (typeof database === "string") throw new TypeError(`${caller} needs a pool of pg, not a URL: pass ${ownPool}`);
   if (database instanceof Promise) throw new TypeError(`${caller} needs a pool of pg, not a promise: await it first`);
   throw new TypeError(
-    `${caller} needs a pool of pg, a PGlite, or an adapter that knows its pool. If your driver or ORM has none, install pg, and pass ${ownPool}, which opens no connection itself. For MySQL and DynamoDB, use cairn start`,
+    `${caller} needs a pool of pg, a PGlite, or an adapter that knows its pool. If your driver or ORM has none, install pg, and pass ${ownPool}, which opens no connection itself. For MySQL and DynamoDB, use cairn start. For a test's transaction, call testCairn of cairn-server/testing`,
   );
 }

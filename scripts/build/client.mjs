@@ -41,7 +41,10 @@ function commonJsOf(source) {
   // The client also runs outside Node, such as on Cloudflare Workers.
   const { code } = transformSync(source, { loader: "ts", format: "cjs", platform: "node", target: "es2022" });
   // In a user's bundle that is an ES module, `require` can't load the modules of Node.
-  return code.replaceAll(/require\(("node:[\w/]+")\)/g, "process.getBuiltinModule($1)");
+  // The fake timers of `node:test` replace the members of the timers' modules. Like an `import`, a copy keeps the real ones.
+  return code
+    .replaceAll(/require\("node:timers[/\w]*"\)/g, "{ ...$& }")
+    .replaceAll(/require\(("node:[\w/]+")\)/g, "process.getBuiltinModule($1)");
 }
 
 /**

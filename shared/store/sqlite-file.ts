@@ -1,5 +1,7 @@
 /** A SQLite database, in a file or in memory. Concurrent writes share one flush to the disk. */
 import type { DatabaseSync, StatementSync } from "node:sqlite";
+// Not the global ones, which the tests of an application may have stopped.
+import { clearImmediate, setImmediate } from "node:timers";
 import { Unavailable } from "./port.ts";
 import { Room } from "./sqlite-room.ts";
 

@@ -1,5 +1,7 @@
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
+// Not the global ones: work that was planned under the fake timers of a test would never run.
+import { clearTimeout, setTimeout } from "node:timers";
 import { inspect } from "node:util";
 import { unawaited } from "../callbacks.ts";
 import { messageOf } from "../errors.ts";

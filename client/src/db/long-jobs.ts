@@ -111,7 +111,7 @@ const watchContents = (message: Message): (() => boolean) => {
   return () => isDeepStrictEqual(before, copy());
 };
 
-const asStep = <Step>(value: Step): Step => {
+export const asStep = <Step>(value: Step): Step => {
   if (typeof value === "function") return value;
   throw new TypeError(
     `the handler of a long job has returned ${value === null ? "null" : typeof value} instead of its last step, so the attempt has failed. ` +

@@ -46,7 +46,7 @@ export const isBound = async (context: Context, queue: QueueRef): Promise<boolea
 export const forgetBindingsTo = async (context: Context, queue: QueueRef): Promise<boolean> =>
   forgetBindings(context, await Array.fromAsync(bindingsTo(context.store, queue)));
 
-async function* bindingsTo(store: Store, { name, generation }: QueueRef): AsyncGenerator<StoredBinding> {
+export async function* bindingsTo(store: Store, { name, generation }: QueueRef): AsyncGenerator<StoredBinding> {
   for await (const item of bindingItems(store, queueBindingsPk(name))) {
     const binding = readQueueBinding(name, item);
     if (binding.queue.generation === generation) yield binding;

@@ -1,3 +1,6 @@
+// Not the global one, which the tests of an application may have stopped.
+import { setImmediate } from "node:timers";
+
 export interface BatchRules<Request, Answer> {
   /** Returns the result of each request. If it throws, all fail. */
   readonly run: (requests: readonly Request[]) => Promise<readonly PromiseSettledResult<Answer>[]>;
