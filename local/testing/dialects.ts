@@ -55,9 +55,12 @@ function onPostgres(
   schema = DEFAULT_SCHEMA,
 ): Dialect {
   const query: Dialect["query"] = async (text) => (await run(text, [])).rows;
+  // A savepoint can't have an isolation level of its own.
+  const ofUser = async (text: string, values: readonly unknown[] = []): ReturnType<typeof run> =>
+    /^\s*set transaction isolation level [\w ,]+;?$/i.test(text) ? { rows: [] } : run(text, values);
   return {
     query,
-    members: { client, query: (text: string, values: readonly unknown[] = []) => run(text, values) },
+    members: { client, query: ofUser },
     async findOutbox() {
       const temporary = "pg_temp.cairn_test_outbox";
       const names = [namesIn(schema).outbox, temporary].map((name) => `to_regclass(${literal(name)})`);

@@ -50,7 +50,7 @@ const gathering = <Request, Result>(
   };
   return (request) => {
     const one = Object.assign(Promise.withResolvers<Result>(), { request });
-    if (waiting.push(one) === 1) queueMicrotask(() => process.nextTick(start));
+    if (waiting.push(one) === 1) void Promise.resolve().then(() => process.nextTick(start));
     return one.promise;
   };
 };

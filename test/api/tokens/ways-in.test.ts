@@ -43,7 +43,12 @@ const strangers: readonly Record<string, string>[] = [
 test("each route needs a token with one of its scopes, except /health", async () => {
   const { call, lines } = await guarded();
   const native = localRoutes.filter(({ lambda }) => lambda !== sqsFunction.lambda);
-  expect(native.map(({ path }) => path)).toEqual([...routes.map(({ path }) => path), "/metrics", "/waits/end"]);
+  expect(native.map(({ path }) => path)).toEqual([
+    ...routes.map(({ path }) => path),
+    "/metrics",
+    "/waits/end",
+    "/store/empty",
+  ]);
   expect(localRoutes.filter(({ scopes }) => scopes === "public").map(({ path }) => path)).toEqual(["/health"]);
   for (const { method, path: pattern, scopes } of native) {
     if (scopes === "public") continue;

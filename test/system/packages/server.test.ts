@@ -16,7 +16,7 @@ import { copyRepository, jest, linters, newestNpm, Project, type Started, useFol
 
 const folder = useFolder();
 const postgres = usePostgres("fsync=on");
-const subpaths = [".", ...Object.keys(client.exports).map((path) => `./${join("client", path)}`)];
+const subpaths = [".", "./testing", ...Object.keys(client.exports).map((path) => `./${join("client", path)}`)];
 let copy: Project;
 let clone: Project;
 let tarball: string;

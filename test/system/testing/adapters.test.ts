@@ -8,10 +8,10 @@ import { fromPglite } from "../../../client/src/databases/postgres/adapters/pgli
 import { tables as mysqlTables } from "../../../client/src/mysql.ts";
 import { tables } from "../../../client/src/postgres.ts";
 import { testCairn } from "../../../local/testing/index.ts";
-import { useMysql } from "../../support/mysql.ts";
-import { flavours } from "../../support/needs/mysql.ts";
 import { orms } from "../../client/support/orms.ts";
 import { useShops } from "../../client/support/shop.ts";
+import { useMysql } from "../../support/mysql.ts";
+import { flavours } from "../../support/needs/mysql.ts";
 import { kitSuite, type Stage } from "./suite.ts";
 
 const newShop = useShops();

@@ -12,7 +12,9 @@ import { kitSuite, type Stage } from "./suite.ts";
 
 const postgres = usePostgres();
 
-beforeAll(() => postgres.pool.query(`create table orders (id serial, item text); ${tables("own")} create role visitor`));
+beforeAll(() =>
+  postgres.pool.query(`create table orders (id serial, item text); ${tables("own")} create role visitor`),
+);
 
 async function begin() {
   const client = await postgres.pool.connect();
@@ -58,6 +60,16 @@ it("one cairn serves many tests, which may change their role", async () => {
     expect(await runJobs()).toMatchObject([{ body }]);
     await mails.send("left behind");
   }
+});
+
+it("a transaction may choose its isolation level", async () => {
+  const { db, sentJobs } = testCairn(await begin());
+  await db.transaction(async (tx) => {
+    await tx.query("set transaction isolation level serializable");
+    await tx.send("mails", 1);
+  });
+
+  expect(await sentJobs()).toHaveLength(1);
 });
 
 describe("a mistake gets an error that says what to write:", () => {
@@ -113,7 +125,11 @@ describe("a mistake gets an error that says what to write:", () => {
 
     await expect(mails.outcome("a", { waitSeconds: 600 })).rejects.toThrow("To get a result, call runJobs()");
     const calls = [() => mails.job("a"), () => mails.counts(), () => mails.deliveries(), () => db.outbox()];
-    for (const call of [...calls, () => mails.cancelJob("a"), () => db.within(undefined as never).send(mails, 1, { cohort: { id: "a" } })])
+    for (const call of [
+      ...calls,
+      () => mails.cancelJob("a"),
+      () => db.within(undefined as never).send(mails, 1, { cohort: { id: "a" } }),
+    ])
       await expect(Promise.try<unknown, []>(call)).rejects.toThrow(/testCairn has no service|cohort/);
   });
 

@@ -1,10 +1,10 @@
-// tags: slow
+// tags: nightly
 /** An application's tests of the real service. `system/packages/testing.test.ts` has the fake timers of the other runners. */
 import pg from "pg";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
-import { emptyCairn } from "../../../local/testing/index.ts";
 import { startCairn } from "../../../local/index.ts";
+import { emptyCairn } from "../../../local/testing/index.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { open, serviceFor, WAYS } from "../embedded/opening.ts";
 

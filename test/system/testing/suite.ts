@@ -53,7 +53,12 @@ export function kitSuite(inTransaction: InTransaction): void {
     });
     await expect(failing).rejects.toThrow();
     expect(await sentJobs()).toMatchObject([{ body: text }, { timer: { key: "moved", inSeconds: 5 } }]);
-    await nested(own, (inner) => db.within(inner).send(mails, "undone").then(() => Promise.reject(new Error("no")))).catch(ignore);
+    await nested(own, (inner) =>
+      db
+        .within(inner)
+        .send(mails, "undone")
+        .then(() => Promise.reject(new Error("no"))),
+    ).catch(ignore);
     await db.within(own).send(mails, "within", { delaySeconds: 60 });
     await mails.send(new Uint8Array(100).fill(255), { at });
     await mails.schedule("moved", 2, { cron: "@daily" });

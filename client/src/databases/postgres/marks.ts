@@ -85,7 +85,8 @@ export class TransactionMarks implements Marks {
   async set(): Promise<number> {
     if (this.#first === undefined) return 0;
     this.#shared ??= this.#setOrQueue();
-    queueMicrotask(() => {
+    // Jest's fake timers stop `queueMicrotask`.
+    void Promise.resolve().then(() => {
       this.#shared = undefined;
     });
     return this.#shared;
