@@ -9,6 +9,8 @@ import type { Rows } from "../../client/src/databases/sql/connection.ts";
 
 export interface Dialect {
   query(text: string): Promise<Rows>;
+  /** Runs the statement that sets a savepoint. Rejects outside a transaction. */
+  begin(savepoint: string): Promise<unknown>;
   /** What a transaction's function gets besides the methods that send. */
   readonly members: object;
   /** The application's outbox, if it exists. Otherwise a temporary table, because creating the outbox would block other tests. */
@@ -60,6 +62,7 @@ function onPostgres(
     /^\s*set transaction isolation level [\w ,]+;?$/i.test(text) ? { rows: [] } : run(text, values);
   return {
     query,
+    begin: query,
     members: { client, query: ofUser },
     async findOutbox() {
       const temporary = "pg_temp.cairn_test_outbox";
@@ -93,6 +96,10 @@ function onMysql(given: MysqlConnection | Promise<MysqlConnection>, schema: stri
   return {
     query,
     members,
+    async begin(savepoint) {
+      // Outside a transaction, MySQL accepts a savepoint, and forgets it at once.
+      for (const text of [savepoint, `release ${savepoint}`, savepoint]) await query(text);
+    },
     async findOutbox() {
       const place = schema === undefined ? "database()" : mysql.literal(schema);
       const prefix = schema === undefined ? "" : `${mysql.quoted(schema)}.`;

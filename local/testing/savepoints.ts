@@ -68,14 +68,10 @@ export class Savepoints {
 async function inSavepoint<R>(dialect: Dialect, work: (outbox: TestOutbox) => Promise<R>): Promise<R> {
   const { query } = dialect;
   const name = `savepoint cairn_${randomUUID().slice(0, 8)}`;
-  // Outside a transaction, MySQL accepts a savepoint, and forgets it at once.
-  await query(name)
-    .then(() => query(`release ${name}`))
-    .then(() => query(name))
-    .catch((cause) => {
-      const advice = "run BEGIN on its connection first, and await all calls before the ROLLBACK";
-      throw new Error(`the test's transaction is not open, or has failed (${messageOf(cause)}): ${advice}`, { cause });
-    });
+  await dialect.begin(name).catch((cause) => {
+    const advice = "run BEGIN on its connection first, and await all calls before the ROLLBACK";
+    throw new Error(`the test's transaction is not open, or has failed (${messageOf(cause)}): ${advice}`, { cause });
+  });
   try {
     const result = await work(new TestOutbox(dialect, await dialect.findOutbox()));
     await query(`release ${name}`);
