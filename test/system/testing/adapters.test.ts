@@ -30,10 +30,10 @@ async function rolledBack<Tx>(begin: (work: (tx: Tx) => Promise<void>) => Promis
   await testing.promise;
 }
 
-describe.each(Object.keys(orms))("%s on PostgreSQL", (name) =>
+describe.each(Object.entries(orms))("%s on PostgreSQL", (_, open) =>
   kitSuite(async (test) => {
     const shop = await newShop();
-    const { database: adapter, add, nested } = await orms[name](shop);
+    const { database: adapter, add, nested } = await open(shop);
     await shop.admin.query(tables(shop.name));
     const options = { adapter, schema: shop.name };
 
