@@ -2,11 +2,11 @@
 
 The body has them in "kwargs", by the names of their parameters, so a job survives a change of their order. "positional"
 says how many were given without a name, because a decorator sees that. "types" has their marks, which restore the types
-of the standard library. An annotation then checks its argument, and restores the application's classes. A send reads
-each argument back in this way, and refuses one that would arrive changed.
+of the standard library, and those that the app has registered. An annotation then checks its argument, and restores
+other classes. A send reads each argument back in this way, and refuses one that would arrive changed.
 
 An annotation is evaluated only when an argument needs it, long after the imports. If it can't be evaluated, or names a
-type that JSON can't hold, its parameter counts as having none.
+type that JSON can't hold, it checks nothing, as with `annotations=False`. Marks then restore the classes that it names.
 """
 
 from __future__ import annotations
@@ -14,11 +14,12 @@ from __future__ import annotations
 import inspect
 import types
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Optional, get_type_hints
 
-from ._bodies import BodyType, plain, reading, refuse_changed
+from ._bodies import BodyType, reading, refuse_changed
 from ._errors import TooNew, Unreadable
-from ._marks import mark_of, needs_annotation, restored
+from ._marks import OwnTypes, add_classes, marked, needs_annotation, restored
 from ._outbox import SendOptions, as_json
 
 _ANY = BodyType(Any)
@@ -27,23 +28,27 @@ _ANY = BodyType(Any)
 class Arguments:
     """Those of the function `name`. The `parameters` lack its transaction."""
 
-    def __init__(self, name: str, function: Any, parameters: list[inspect.Parameter], has_annotations: bool) -> None:
+    def __init__(
+        self, name: str, function: Any, parameters: list[inspect.Parameter], has_annotations: bool, own: OwnTypes
+    ) -> None:
         self._name = name
         self._signature = inspect.Signature(parameters)
         self._scope = getattr(inspect.unwrap(function), "__globals__", {})
         self._has_annotations = has_annotations
+        self._registered = own
         self._types: dict[str, BodyType] = {}
 
     def write(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
         values, marks = {}, {}
         try:
             for name, sent in self._signature.bind(*args, **kwargs).arguments.items():
-                values[name] = plain(sent)
+                own = self._own_types(name) if self._type_of(name)[1] else self._registered
                 # The tuple of *args is the call's own.
                 is_rest = self._signature.parameters[name].kind is inspect.Parameter.VAR_POSITIONAL
-                if mark := mark_of(list(sent) if is_rest else sent):
+                values[name], mark = marked(list(sent) if is_rest else sent, own)
+                if mark:
                     marks[name] = mark
-                self._check(name, sent, restored(values[name], mark))
+                self._check(name, sent, restored(values[name], mark, own))
         except TypeError as error:
             misplaced = kwargs.keys() & SendOptions.__annotations__.keys() - self._signature.parameters.keys()
             advice = f". Give a send's options first, as in options({min(misplaced)}=…).send(…)" if misplaced else ""
@@ -72,7 +77,8 @@ class Arguments:
                 kind, lack = self._type_of(name)
                 if lack and needs_annotation(marks.get(name)):
                     raise TooNew(f"the job of {self._name} has an instance of a class in {name}. {lack}")
-                arguments[name] = kind.converted(restored(value, marks.get(name)), name)
+                value = restored(value, marks[name], self._own_types(name)) if name in marks else value
+                arguments[name] = kind.converted(value, name)
         return arguments
 
     def call_of(self, body: Mapping[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
@@ -111,16 +117,25 @@ class Arguments:
         if parameter is None:
             return _ANY, f"This worker has no parameter {name}"
         if not self._has_annotations or parameter.annotation is parameter.empty:
-            why = f"The parameter {name} has no annotation" if self._has_annotations else "The app ignores annotations"
+            why = f"The parameter {name} has no annotation that names its classes: add one, or use app.register_type"
             return _type_for(parameter, Any), why
         try:
-            written = types.SimpleNamespace(__annotations__={name: parameter.annotation})
-            kind = _type_for(parameter, get_type_hints(written, self._scope)[name])
+            kind = _type_for(parameter, self._hint_of(name))
             kind.readers  # noqa: B018
         except Exception as error:
             return _type_for(parameter, Any), f"The annotation of {name} can't be used: {error}"
         self._types[name] = kind
         return kind, ""
+
+    def _own_types(self, name: str) -> OwnTypes:
+        own = dict(self._registered)
+        with suppress(Exception):
+            add_classes(self._hint_of(name), own)
+        return own
+
+    def _hint_of(self, name: str) -> Any:
+        written = types.SimpleNamespace(__annotations__={name: self._signature.parameters[name].annotation})
+        return get_type_hints(written, self._scope)[name]
 
 
 def _type_for(parameter: inspect.Parameter, hint: Any) -> BodyType:

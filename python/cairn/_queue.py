@@ -12,7 +12,7 @@ from ._database import Database
 from ._errors import CairnError, log
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, integer, row_of, short_text
-from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of, signature_of
+from ._plan import Handling, Plan, RetryDelay, RetryOn, check_handler, check_options, lease_seconds_of, signature_of
 from ._service import Service
 from ._trace import trace_headers
 
@@ -126,6 +126,7 @@ class Queue(Generic[T]):
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
         retry_delay_seconds: RetryDelay = None,
+        retry_on: RetryOn = None,
         keep_results: bool = False,
         transaction: bool | None = None,
     ) -> Callable[[Callable[Concatenate[Job[T], ...], R]], Callable[Concatenate[Job[T], ...], R]]: ...
@@ -138,6 +139,7 @@ class Queue(Generic[T]):
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
         retry_delay_seconds: RetryDelay = None,
+        retry_on: RetryOn = None,
         keep_results: bool = False,
         transaction: bool | None = None,
     ) -> Any:
@@ -149,6 +151,7 @@ class Queue(Generic[T]):
         `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`. It is
         rounded up to seconds, ends after 12 hours, and has no jitter. If the function returns None or fails, the job
         gets the usual pause. Keep it quick, because after a timeout it runs on a thread that other jobs need, too.
+        With `retry_on`, only those errors are retried. Any other, or a time limit, fails the job at once.
 
         With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
         returns a function, that last step gets the transaction, and commits exactly once. An `async def` handler has
@@ -159,6 +162,7 @@ class Queue(Generic[T]):
             "transaction": True if transaction is None else transaction,
             "timeout_seconds": timeout_seconds,
             "retry_delay_seconds": retry_delay_seconds,
+            "retry_on": retry_on,
             "keep_results": keep_results,
         }
         check_options(options)

@@ -9,6 +9,8 @@ import threading
 from collections.abc import Iterable, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from fractions import Fraction
+from pathlib import Path
 from typing import Any, Literal, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
@@ -43,8 +45,17 @@ class Line:
     extra: Any = None
 
 
-def define(function, **options):
-    app = cairn.App(cairn.Psycopg("dbname=unused"), **options)
+@dataclasses.dataclass
+class Scan:
+    file: Path
+    lines: list[Line]
+    sizes: dict[Size, Place] | None = None
+    # Its values don't fit its annotation.
+    day: date = None
+
+
+def define(function, app=None, **options):
+    app = app or cairn.App(cairn.Psycopg("dbname=unused"), **options)
     return app.tasks(transaction=False)(function, name="f")
 
 
@@ -77,6 +88,7 @@ VALUES = [
     *(datetime(2030, month, day, 2, 30, tzinfo=BERLIN, fold=n) for month, day in [(10, 27), (3, 31)] for n in (0, 1)),
     *(timedelta(), timedelta(microseconds=-1), timedelta(days=2, seconds=3.5), timedelta.max, timedelta.min),
     *((1, Decimal(2)), {Decimal(1)}, frozenset({(1, 2)}), [], ()),
+    *(Path("/scans/a b.pdf"), Path("ü"), {17: None, -1: {2**63: Path("a")}, "18": 1}, {UUID(int=1): 1, Path("a"): 2}),
 ]
 
 
@@ -131,9 +143,11 @@ def test_refuses_a_value_that_would_arrive_changed_and_says_why():
         (NONE, [Size.LARGE], r"value\[0\] would arrive as str, and not as Size"),
         (NONE, {Size.LARGE}, "an item of value would arrive as str"),
         (NONE, Place(date(2030, 1, 2)), "would arrive as list, and not as Place"),
-        (NONE, {17: 1}, "a key of value would arrive as a string"),
-        (NONE, ({17: 1},), r"a key of value\[0\] would arrive as another type"),
-        (NONE, {UUID(int=1): 1}, "a key of value would arrive as another type"),
+        (dict[str, int], {17: 1}, "a key of value must be str"),
+        (NONE, {17: 1, "17": 2}, "would arrive without some of its fields"),
+        (NONE, {Size.LARGE: 1}, "a key of value would arrive as another type"),
+        (NONE, {1.5: 1}, "can't hold a dict whose key is float"),
+        (NONE, Fraction(1, 3), "can't hold Fraction: convert it, or give it to app.register_type"),
         (Iterable[int], iter([1]), "can't hold list_iterator"),
         (str, 17, "value must be str, and this int is not.*annotations=False"),
         (str, UUID(int=1), "value must be str, and this UUID is not"),
@@ -215,10 +229,64 @@ def test_an_annotation_that_cannot_be_used_counts_as_none():
 def test_an_app_can_ignore_its_annotations():
     for value in (17, UUID(int=1)):
         assert arrives(echo(str, annotations=False), value) == value
-    with pytest.raises(TypeError, match="The app ignores annotations"):
-        body_of(echo(Line, annotations=False), Line(Decimal(1)))
+    assert arrives(echo(Line, annotations=False), {"price": 1}) == {"price": 1}
+    assert arrives(echo(Line, annotations=False), Line("no decimal")) == Line("no decimal")
+    with pytest.raises(TypeError, match="has no annotation that names its classes"):
+        body_of(echo(str, annotations=False), Line(Decimal(1)))
     with pytest.raises(TypeError, match="True or False"):
         echo(annotations="no")
+
+
+@pytest.mark.parametrize("annotations", [True, False])
+def test_an_annotation_that_checks_nothing_still_restores_its_classes(annotations):
+    scan = Scan(Path("a.pdf"), [Line(Decimal(1), {1: 2})], {Size.LARGE: Place(date(2030, 1, 2))}, "today")
+    for hint, value in [(Scan, scan), (Line | Scan | None, scan), (dict[int, Scan], {1: scan})]:
+        assert repr(arrives(echo(hint, annotations=annotations), value)) == repr(value)
+    body = body_of(echo(Scan, annotations=annotations), scan)
+    body["kwargs"]["value"]["newer"] = 1
+    assert run(echo(Scan, annotations=annotations), body) == scan
+    with pytest.raises(TooNew, match="no type Scan"):
+        run(echo(annotations=annotations), body)
+
+
+def test_a_registered_type_arrives_at_any_depth_and_a_worker_without_it_waits():
+    def task_of(hint=NONE, decode=Fraction):
+        app = cairn.App(cairn.Psycopg("dbname=unused"))
+        task = echo(hint, app=app)
+        app.register_type(Fraction, str, decode)
+        app.register_type(Line, lambda line: line.price, Line)
+        app.register_type(BaseException, lambda error: type(error).__name__, lambda name: {"OSError": OSError}[name]())
+        return task
+
+    third, line = Fraction(1, 3), Line(Decimal(2))
+    for hint, value in [
+        (NONE, third),
+        (Fraction, third),
+        (dict, {third: {line}}),
+        (list[Line], [line]),
+        (NONE, OSError()),
+    ]:
+        assert repr(arrives(task_of(hint), value)) == repr(value)
+    assert body_of(task_of(), third)["kwargs"] == {"value": "1/3"}
+    with pytest.raises(TooNew, match="has registered no type Fraction"):
+        run(echo(), body_of(task_of(), third))
+    with pytest.raises(TypeError, match="would arrive with another value"):
+        body_of(task_of(decode=lambda text: Fraction(1)), third)
+    # This job was stored before its class was registered.
+    assert run(task_of(Line), body_of(echo(Line), line)) == line
+    app = cairn.App(cairn.Psycopg("dbname=unused"))
+    with pytest.raises(TypeError, match="a class and two functions"):
+        app.register_type(third, str, Fraction)
+    app.register_type(Fraction, str, Fraction)
+    with pytest.raises(ValueError, match="Fraction already"):
+        app.register_type(Fraction, str, Fraction)
+
+
+def test_a_job_that_an_earlier_release_has_stored_keeps_its_meaning():
+    assert run(echo(Path), {"args": [], "kwargs": {"value": "a.pdf"}}) == arrives(echo(Path), "a.pdf") == "a.pdf"
+    stored = {"args": [], "kwargs": {"value": {"17": "25"}}, "types": {"value": {"17": "Decimal"}}}
+    assert run(echo(dict[int, Decimal]), stored) == {17: Decimal(25)}
+    assert run(echo(), stored) == {"17": Decimal(25)}
 
 
 CIRCLE = """

@@ -50,6 +50,32 @@ def test_a_function_and_a_queue_get_their_ticks(stage, service, until_logged):
     until_logged("the crons of reports are nightly (0 3 * * *, Europe/Berlin)")
 
 
+def test_a_cron_has_arguments_and_all_workers_write_the_same_body(stage, service, python):
+    runs = []
+    task = stage.app.tasks()
+
+    def report(tx, day, *, full=False):
+        runs.append((day, full))
+
+    task(report, cron="@daily", args=[datetime.date(2030, 1, 2)])
+    task(report, name="full", every_seconds=60, kwargs={"day": None, "full": True})
+    start(stage, stage.app)
+    for timer in list(service.timers):
+        service.until_ended(service.fire(*timer))
+    assert runs == [(datetime.date(2030, 1, 2), False), (None, True)]
+    for options, text in [
+        ({"args": [1]}, "no effect without cron"),
+        ({"cron": "@daily", "args": "day"}, "must be a list"),
+        ({"cron": "@daily", "kwargs": {"day": 1, "other": 2}}, "can't take these arguments"),
+    ]:
+        with pytest.raises(TypeError, match=text):
+            task(report, name="wrong", **options)
+
+    source = """import cairn; task = cairn.App(cairn.Psycopg("unused")).tasks()
+task(lambda tx, tags: None, name="f", cron="@daily", args=[set("abcdefgh")]); print(task.queue._crons.timers)"""
+    assert python("-c", source, PYTHONHASHSEED="1").lines() == python("-c", source, PYTHONHASHSEED="2").lines()
+
+
 def test_a_start_sets_what_has_changed_and_removes_only_its_own_kind(stage, service, clock):
     start(stage, version(stage, {"same": "0 1 * * *", "moved": "0 2 * * *", "gone": "0 3 * * *"}, [])).stop()
     service.timers["reports", "python-cron.manual"] = {"key": "python-cron.manual", "cron": "manual", "message": {}}

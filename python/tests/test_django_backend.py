@@ -65,7 +65,7 @@ def project(stage, tmp_path, monkeypatch):
     """Takes the options of each backend, and returns the tasks, their finished results, and how to start a worker."""
     from django.test import override_settings
 
-    backend = need("cairn.tasks")
+    backend = need("cairn._backend")
     # The signals' module makes the framework notice the settings.
     signals, finished, overrides = backend.signals, [], []
     (tmp_path / "chores.py").write_text(CHORES)
@@ -112,6 +112,8 @@ def run_all(stage, chores):
         ({"tasks": {"chores.strict": {"max_deliveries": 2}}}, 2, 2),
         ({"transaction": True}, 20, 0),
         ({"tasks": {"chores.strict": {"retry_delay_seconds": 0}}}, 20, 20),
+        ({"tasks": {"chores.strict": {"retry_on": (ValueError,)}}}, 20, 20),
+        ({"transaction": True, "retry_on": OSError}, 1, 0),
     ],
 )
 def test_a_task_has_no_transaction_and_no_retry_unless_it_asks(stage, service, project, options, attempts, rows):
@@ -253,7 +255,7 @@ def test_a_result_has_pythons_traceback_and_djangos_form_of_a_value(stage, proje
 
 
 def test_a_task_may_come_from_the_decorator_of_the_backport_0_9(stage, project):
-    chores, backends = project(default={}), need("cairn.tasks").task_backends
+    chores, backends = project(default={}), need("cairn._backend").task_backends
     fields = {"priority": 0, "queue_name": "default", "backend": "default", "takes_context": False, "run_after": None}
     backends["default"].task_class(func=chores.pair.func, enqueue_on_commit=None, **fields).enqueue(1)
     assert stage.outbox()[0][1]["args"] == [1]
@@ -330,7 +332,7 @@ def test_get_result_follows_a_task_if_its_backend_keeps_results(stage, service, 
     assert bad.started_at < bad.last_attempted_at and bad.errors[0].traceback.endswith("ValueError: no stock\n")
     assert (cancelled.status, cancelled.attempts) == ("FAILED", 0)
     assert cancelled.errors[0].exception_class is cairn.Interrupted
-    with pytest.raises(need("cairn.tasks").exceptions.TaskResultDoesNotExist):
+    with pytest.raises(need("cairn._backend").exceptions.TaskResultDoesNotExist):
         chores.pair.get_result("123")
     with pytest.raises(NotImplementedError, match="keep_results"):
         chores.pair.using(backend="plain").enqueue().refresh()

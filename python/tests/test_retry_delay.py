@@ -1,7 +1,9 @@
-"""The option `retry_delay_seconds`."""
+"""The options `retry_delay_seconds` and `retry_on`."""
 
 import asyncio
+import builtins
 import math
+import sys
 
 import pytest
 
@@ -72,3 +74,36 @@ def test_refuses_a_wrong_pause(delay, text):
             define(retry_delay_seconds=delay)
     with pytest.raises(TypeError, match="give it to the queue's handler"):
         app.queue("mails", retry_delay_seconds=1)
+
+
+@pytest.mark.parametrize("transaction", [True, False])
+def test_only_the_errors_of_retry_on_are_retried(stage, service, transaction):
+    errors = {"listed": KeyError(), "derived": TimeoutError(), "other": ValueError("no paper")}
+    if sys.version_info >= (3, 11):
+        errors["grouped"] = builtins.ExceptionGroup("some", [ValueError(), KeyError()])
+
+    def handle(job, tx=None):
+        raise errors[job.body]
+
+    orders = stage.app.queue("orders", max_deliveries=3)
+    orders.handler(retry_on=(KeyError, OSError), retry_delay_seconds=0, transaction=transaction)(handle)
+    jobs = {name: service.send("orders", name) for name in errors}
+    stage.work()
+    service.until_ended("orders")
+    assert {name: job.attempts for name, job in jobs.items()} == {**dict.fromkeys(errors, 3), "other": 1}
+    assert {job.state for job in jobs.values()} == {"failed"}
+    # Unlike after `Reject`, the job's group waits for it.
+    assert [(body["lastDelivery"], "no paper" in body["reason"]) for body in service.sent("reject")] == [(True, True)]
+
+
+def test_a_function_has_the_retry_on_of_its_queue_or_its_own(stage, service):
+    task = stage.app.tasks(max_deliveries=2, retry_on=())
+    for name, options in {"inherits": {}, "own": {"retry_on": ValueError}, "all": {"retry_on": None}}.items():
+        task(lambda tx: fail(), name=name, **options).send_now()
+    stage.relay()
+    stage.work()
+    service.until_ended("default")
+    assert [job.attempts for job in service.jobs] == [1, 2, 2]
+    for wrong in ([OSError], "OSError", OSError(), (int,)):
+        with pytest.raises(TypeError, match="retry_on must be a tuple of classes"):
+            task(retry_on=wrong)

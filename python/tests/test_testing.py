@@ -194,6 +194,10 @@ TESTS = """
     labels = app.queue("labels", bytes)
     labels.handler(lambda job: pick.enqueue(len(job.body)).status)
     seen = []
+    OPTIONS = {
+        "tasks": {"shop.tests.pick": {"max_deliveries": 2}},
+        "crons": {"nightly": {"task": "shop.tests.pick", "cron": "@daily", "args": [1]}},
+    }
 
     @app.tasks("packs")
     def pack():
@@ -223,12 +227,15 @@ TESTS = """
             self.assertRaises(ValueError, run_jobs, app)
             self.assertEqual([job.task for job in sent_jobs(app)], [pack.name])
 
+        @override_settings(TASKS={"default": {"BACKEND": "cairn.tasks.Backend", "QUEUES": [], "OPTIONS": OPTIONS}})
         def test_a_mocked_task(self):
             real = pick
             with mock.patch(real.module_path) as mocked:
                 real.enqueue(1, fails=True)
                 run_jobs()
             mocked.call.assert_called_once_with(1, fails=True)
+            with mock.patch(real.module_path, "any stand-in"):
+                self.assertEqual(run_jobs(), [])
 
         def test_tasks(self):
             signals.task_finished.connect(finish := lambda task_result, **_: seen.append(task_result.status))

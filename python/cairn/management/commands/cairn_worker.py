@@ -23,7 +23,7 @@ class Command(BaseCommand):
             return _pulse.check(given["apps"], given["queues"] or [])
         apps = [_command.load(target) for target in given["apps"]]
         if not apps and getattr(settings, "TASKS", None):
-            from ...tasks import worker_apps
+            from ..._backend import worker_apps
 
             apps = worker_apps(given["queues"])
         if not apps:

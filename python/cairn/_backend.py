@@ -47,8 +47,6 @@ except ImportError:
             f"Cairn's backend needs Django 6, or the package django-tasks from 0.9 on: {error}"
         ) from error
 
-__all__ = ["Backend"]
-
 # Some versions of the backport have other names, and a further field.
 InvalidTask = getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError
 _SUCCESSFUL = getattr(TaskResultStatus, "SUCCESSFUL", None) or TaskResultStatus.SUCCEEDED
@@ -57,7 +55,7 @@ _HAS_METADATA = any(field.name == "metadata" for field in dataclasses.fields(Tas
 
 _OF_DATABASE = ("using", "schema")
 _OF_APP = ("url", "token", "sign")
-_OF_TASK = ("transaction", "timeout_seconds", "retry_delay_seconds")
+_OF_TASK = ("transaction", "timeout_seconds", "retry_delay_seconds", "retry_on")
 _OF_WORKER = ("concurrency", "lease_seconds", "tasks", "crons", "named_ids", "keep_results", *_OF_TASK)
 _OF_CRON = ("task", "args", "kwargs", *SCHEDULE)
 
@@ -239,7 +237,7 @@ class Backend(BaseTaskBackend):
             **backend._options(*TaskOptions.__annotations__),
             **backend.options.get("tasks", {}).get(body["task"], {}),
         }
-        if options["transaction"] or options.get("retry_delay_seconds") is not None:
+        if options["transaction"] or options.get("retry_delay_seconds") is not None or options.get("retry_on"):
             # The limit of a queue that another program declares is that program's choice.
             options.setdefault("max_deliveries", None if queue._settings is None else USUAL_DELIVERIES)
         options.setdefault("max_deliveries", 1)
@@ -303,12 +301,13 @@ class Backend(BaseTaskBackend):
         return {name: self.options[name] for name in names if name in self.options}
 
 
-def worker_apps(queues: Sequence[str] | None) -> list[App]:
-    """An App for each of Cairn's backends. One that takes any queue name handles those that the command names."""
+def worker_apps(queues: Sequence[str] | None, is_test: bool = False) -> list[App]:
+    """An App for each of Cairn's backends. One that takes any queue name handles those that the command names.
+    A test runs no crons, and may have replaced the tasks that the options name."""
     backends = [backend for backend in task_backends.all() if isinstance(backend, Backend)]
     names = {backend: backend.queues or queues or ["default"] for backend in backends}
     apps = [one._app_for([name for name in names[one] if _leads(one, name, names)], backends) for one in backends]
-    for backend in backends:
+    for backend in () if is_test else backends:
         try:
             backend._add_crons([app for one, app in zip(backends, apps) if one._is_like(backend, "url")])
         except (ImportError, TypeError, ValueError) as error:
@@ -360,7 +359,7 @@ def _is_mock(task: Any) -> bool:
 
 def _task_at(path: str) -> Any:
     task = import_string(path)
-    if not isinstance(task, Task):
+    if not isinstance(task, Task) and not _is_mock(task):
         raise TypeError(f"{path} is no task: decorate it with @task")
     return task
 
