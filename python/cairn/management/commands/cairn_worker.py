@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import functools
+import multiprocessing
 from typing import Any
 
 from django.conf import settings
+from django.core import checks
 from django.core.management.base import BaseCommand, CommandError
 
 from ... import _command, _pulse
@@ -21,11 +24,18 @@ class Command(BaseCommand):
     def handle(self, *args: Any, **given: Any) -> None:
         if given["check"]:
             return _pulse.check(given["apps"], given["queues"] or [])
-        apps = [_command.load(target) for target in given["apps"]]
-        if not apps and getattr(settings, "TASKS", None):
-            from ..._backend import worker_apps
+        _command.work(functools.partial(_load, given["apps"], given["queues"], given.get("skip_checks")), given)
 
-            apps = worker_apps(given["queues"])
-        if not apps:
-            raise CommandError("name an App, as in shop.jobs:app, or give TASKS the backend cairn.tasks.Backend")
-        _command.work(apps, given["apps"], given["queues"], given["drain_seconds"], given["serve"])
+
+def _load(targets: list[str], queues: list[str] | None, skips_checks: bool | None) -> list[Any]:
+    apps = _command.load_all(targets, has_django=True)
+    # Django runs them only in the supervisor. They import the views, and so perhaps some functions.
+    if multiprocessing.parent_process() and not skips_checks:
+        checks.run_checks()
+    if not apps and getattr(settings, "TASKS", None):
+        from ..._backend import worker_apps
+
+        apps = worker_apps(queues)
+    if not apps:
+        raise CommandError("name an App, as in shop.jobs:app, or give TASKS the backend cairn.tasks.Backend")
+    return apps
