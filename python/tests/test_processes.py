@@ -13,7 +13,7 @@ from support.stage import on
 import cairn
 
 JOBS = """
-    import ctypes, multiprocessing, os, subprocess, sys, time
+    import asyncio, ctypes, multiprocessing, os, subprocess, sys, time
 
     def do(what):
         print(f"{what} in {os.getpid()}.")
@@ -29,6 +29,8 @@ JOBS = """
         elif what == "wait":
             while not os.path.exists("go"):
                 time.sleep(0.01)
+        elif what == "token":
+            print(os.environ["CAIRN_TOKEN"], app._service._token)
         elif what == "pool":
             with multiprocessing.Pool(1) as pool:
                 print(multiprocessing.get_start_method(), pool.map(abs, [-17]))
@@ -45,6 +47,11 @@ JOBS = """
     @task(name="stepped", transaction=False, timeout_seconds=0.2)
     def stepped(what):
         return lambda tx=None: strict(tx, what)
+
+    @task(name="awaiting", timeout_seconds=0.2)
+    async def awaiting(what):
+        do(what)
+        await asyncio.sleep(600)
 
     app.queue("mails").handler(transaction=False, lease_seconds=600)(lambda job: do(job.body))
     if os.path.exists("broken") and multiprocessing.parent_process():
@@ -118,6 +125,15 @@ def test_a_time_limit_ends_the_process_and_its_programs(stage, service, task, wh
     assert (hanging.state, hanging.attempts, "more than 0.2 s" in hanging.reason) == ("failed", 1, True)
     assert (following.state, following.attempts, stage.db.items()) == ("done", 1, [])
     until_gone(*pids_of(worker, what), *pids_of(worker, "program"))
+
+
+@pytest.mark.nightly
+def test_a_handler_that_heeds_its_time_limit_fails_like_any_other(stage, service):
+    jobs = send(service, "awaiting", "tea"), send(service, "plain", "milk")
+    start(stage, "1 --queues default")
+    service.until_ended(*jobs)
+    assert [(job.state, job.attempts) for job in jobs] == [("failed", 1), ("done", 1)]
+    assert "more than 0.2 s" in jobs[0].reason
 
 
 @pytest.mark.nightly
@@ -202,6 +218,38 @@ def test_a_process_that_later_fails_to_start_fails_the_check_until_it_works(stag
     assert (check.wait(), "its processes have ended" in check.output) == (1, True)
     (stage.folder / "broken").unlink()
     until(lambda: is_healthy(stage))
+
+
+SERVER = """
+import os, sys, cairn
+__version__ = cairn.__version__
+def worker_service():
+    return [sys.executable, __file__]
+if __name__ == "__main__":
+    input()
+    print(f"service in {os.getpid()}.")
+    print('{"listensOn": "%s", "token": "token-%d"}' % (os.environ["SERVICE"], os.getpid()))
+    input()
+"""
+
+
+@pytest.mark.nightly
+def test_the_processes_share_one_service_and_follow_it_after_its_restart(stage, service):
+    (stage.folder / "cairn_jobs_server.py").write_text(SERVER)
+    worker = start(stage, "2 --serve", CAIRN_URL="", SERVICE=service.url)
+    worker.until_said("the worker handles", 2)
+    [first] = pids_of(worker, "service")
+    os.kill(first, signal.SIGKILL)
+    worker.until_said("service listens", 2)
+    second = pids_of(worker, "service")[1]
+    until(
+        lambda: (
+            service.until_ended(send(service, "plain", "token")) or f"token-{second} token-{second}" in worker.output
+        )
+    )
+    worker.signal(signal.SIGINT)
+    assert worker.wait() == 0
+    until_gone(second)
 
 
 PROJECT = {
