@@ -23,7 +23,7 @@ import zoneinfo
 from collections.abc import Callable, Iterable, Mapping, Set
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, get_args, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from ._bodies import SCALARS, BodyType, field_names, has_class, plain, plain_key
 from ._errors import TooNew, UnknownValue
@@ -117,7 +117,8 @@ def restored(value: Any, mark: Any, own: OwnTypes) -> Any:
 
 def add_classes(hint: Any, own: OwnTypes) -> None:
     """Adds the classes that an annotation and their fields name, as if the app had registered them."""
-    name, parts = getattr(hint, "__qualname__", ""), [*get_args(hint)]
+    hint, parts = get_origin(hint) or hint, [*get_args(hint)]
+    name = getattr(hint, "__qualname__", "")
     if isinstance(hint, enum.EnumMeta):
         own.setdefault(name, (hint, lambda member: member.value, hint))
     elif is_model(hint):
