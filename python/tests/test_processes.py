@@ -85,6 +85,7 @@ def until_gone(*pids):
     until(lambda: all(map(is_gone, pids)))
 
 
+@pytest.mark.nightly
 def test_a_crash_costs_no_other_job_anything(stage, service):
     slow = send(service, "plain", "wait")
     worker = start(stage, "2")
