@@ -14,7 +14,7 @@ from ._errors import CairnError, log, warn_once
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, integer, row_of, short_text
 from ._plan import Handling, Plan, RetryDelay, RetryOn, check_handler, check_options, lease_seconds_of, signature_of
-from ._priorities import Lanes
+from ._priorities import check_priority
 from ._service import Service
 from ._trace import trace_headers
 
@@ -60,7 +60,6 @@ class Queue(Generic[T]):
         self._settings = settings and {key: one for key, one in settings.items() if key not in self._removed}
         # Settings that nobody has asked for, and that only a new queue can get.
         self._if_new: dict[str, Any] = {}
-        self._lanes = Lanes(service, name, (settings or {}).get("priorities"))
         self._handling: Handling | None = None
         self._crons = Crons(service, name, database._time_zone)
         # A worker calls it at its start. It raises if the queue's functions can't run.
@@ -122,7 +121,8 @@ class Queue(Generic[T]):
 
     def _row_with(self, text: str | bytes, options: Mapping[str, Any]) -> Row:
         row = row_of(self.name, text, options, trace_headers())
-        self._lanes.check(options, creates_queue=self._settings is not None and self._handling is not None)
+        lanes = {**self._if_new, **(self._settings or {})}.get("priorities")
+        check_priority(self.name, lanes, options, self._settings is not None and self._handling is not None)
         return row
 
     @overload

@@ -94,34 +94,24 @@ def test_what_the_relay_would_set_aside_is_refused_before_the_commit(stage):
 
 
 def test_a_priority_that_its_queue_would_ignore_is_refused(stage, service):
-    service.queues["plain"] = {}
-    plain, lanes = stage.app.queue("plain", declare=False), stage.app.queue("lanes", priorities=3)
-    # Its worker has yet to create the queue.
+    lanes = stage.app.queue("lanes", priorities=3)
     ping = stage.app.tasks("new")(lambda tx: None, name="ping")
-    with pytest.raises(ValueError, match="queue plain has no priorities"):
-        plain.send_now(1, priority=9)
-    with pytest.raises(ValueError, match="queue new has no priorities"):
+    with pytest.raises(ValueError, match="queue new without priorities"):
         ping.options(priority=9).send_now()
     with pytest.raises(ValueError, match="must be 4 to 6 for a job with a group"):
         lanes.send_now(1, priority=9, group="g", key="g")
     assert stage.outbox() == []
-    plain.send_now(1, priority=4)
     lanes.send_now(2, priority=9, key="k")
     lanes.send_now(3, priority=6, group="g")
-    assert bodies_in(stage) == [1, 2, 3]
+    ping.options(priority=4).send_now()
+    assert len(stage.outbox()) == 3
 
 
 def test_a_priority_is_sent_if_another_program_may_have_given_the_queue_its_lanes(stage, service):
-    service.queues["theirs"] = {"priorities": 2}
-    theirs, missing = stage.app.queue("theirs"), stage.app.queue("missing")
-    silent = stage.app.tasks("silent")(lambda tx: None, name="ping").options(priority=9)
-    for queue in (theirs, theirs, missing, missing):
-        queue.send_now(1, priority=9)
-    service.lose_answer("settings")
-    silent.send_now()
-    silent.send_now()
-    assert len(stage.outbox()) == 6
-    assert [call.step for call in service.calls] == ["settings"] * 3
+    stage.app.queue("theirs").send_now(1, priority=9)
+    stage.app.tasks("shared", declare=False)(lambda tx: None, name="ping").options(priority=9).send_now()
+    assert len(stage.outbox()) == 2
+    assert service.calls == []
 
 
 def test_a_send_without_a_transaction_is_refused(new_stage):

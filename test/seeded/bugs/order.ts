@@ -21,7 +21,7 @@ export const order: readonly Bug[] = [
     name: "python-ignores-priority",
     rule: "A priority works or is refused.",
     file: "python/cairn/_priorities.py",
-    find: "if self._count == 1:",
-    replace: "if self._count == 0:",
+    find: "if lanes is None and creates_queue:",
+    replace: "if False:",
   },
 ];

@@ -161,7 +161,8 @@ export async function newStage(language: Language, database: Database) {
       return program.output();
     },
     script: (name: string, script: Script) => scripts.set(name, script),
-    untilRun: (name: string, count = 1) => expect.poll(() => runsOf(name).length, PATIENT).toBeGreaterThanOrEqual(count),
+    untilRun: (name: string, count = 1) =>
+      expect.poll(() => runsOf(name).length, PATIENT).toBeGreaterThanOrEqual(count),
     until: (name: string, expected: object, queue = "jobs") =>
       expect.poll(() => cairn.queue(queue).job(name), PATIENT).toMatchObject(expected),
     settings: async () => (await (await fetch(`${service.url}/queues/jobs`)).json()).settings,
