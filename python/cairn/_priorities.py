@@ -1,4 +1,4 @@
-"""Refuses a priority that its queue would ignore. A send doesn't call Cairn, so only the app's own definition counts."""
+"""Refuses a priority that its queue would ignore. A send doesn't call Cairn, so only the app's definition counts."""
 
 from __future__ import annotations
 

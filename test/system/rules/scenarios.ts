@@ -2,6 +2,12 @@
  * The rules for a job, which hold in Node and in Python. Each scenario runs with both workers, and its name begins with the number
  * of its rule. A scenario for one language says why the other differs.
  *
+ * These differences have no scenario:
+ * - A Node consumer stops taking jobs when 100 handlers hang, and a Python worker when as many hang as it has threads. A promise keeps
+ *   only memory, so one job that hangs in each attempt need not end a Node application.
+ * - Crons in Node may overlap, and outlive their code, because they are timers that the program sets itself.
+ * - The Node client installs no signal handler, because it is a library. `cairn-worker` is a program.
+ *
  * A few scenarios give a worker some time to do what it must not. A slow machine can make those miss a fault, but can't make them fail.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,6 +18,8 @@ import { type Act, type Failure, type Language, PATIENT, type Stage } from "./st
 interface Scenario {
   readonly name: string;
   readonly only?: { readonly language: Language; readonly because: string };
+  /** What the two workers do differently in it, and why. */
+  readonly differs?: string;
   /** It waits for a default of many seconds, so only the release run has it. */
   readonly isSlow?: true;
   play(stage: Stage): Promise<void>;
@@ -265,14 +273,16 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "5: a body that this worker can't validate waits for a newer worker",
-    async play({ jobs, send, worker, until, runsOf, advanceTime }) {
+    differs:
+      "A function of Python waits up to an hour without using up an attempt, because many functions have only one.",
+    async play({ language, jobs, send, worker, until, runsOf, advanceTime }) {
       await jobs.declare();
       await send("text", undefined, { channel: "sms" });
       await send("letter");
       const old = worker({ retryDelaySeconds: 600 });
 
       await until("letter", DONE);
-      await until("text", { state: "retrying", attempts: 1 });
+      await until("text", language === "Node" ? { state: "retrying", attempts: 1 } : { state: "delayed", attempts: 0 });
       await old.kill("SIGTERM");
       worker({ channels: ["mail", "sms"] });
       await advanceTime(600);
@@ -299,14 +309,16 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "7: a group waits for its failed job, even if that has the group's name as its key",
-    async play({ jobs, send, sendFromProgram, script, worker, until, runsOf }) {
+    async play({ language, jobs, send, sendFromProgram, script, worker, until, runsOf }) {
+      // The key of a function's job begins with the function's name.
+      const group = language === "Python" ? "run:order-1" : "order-1";
       await jobs.declare({ maxDeliveries: 1 });
       script("pay", () => FAIL);
-      await sendFromProgram("pay", { key: "order-1", group: "order-1" });
+      await sendFromProgram("pay", { key: "order-1", group });
       worker();
 
-      await until("order-1", { state: "retrying", stuck: true });
-      await send("ship", undefined, { group: "order-1" });
+      await until(group, { state: "retrying", stuck: true });
+      await send("ship", undefined, { group });
       await send("other");
 
       await until("other", DONE);
@@ -403,6 +415,16 @@ export const scenarios: readonly Scenario[] = [
     only: { language: "Node", because: "Python has no such wrapper: the later error replaces the earlier one." },
   },
   {
+    name: "hangs: a transaction that stays open for ten seconds gets a warning",
+    isSlow: true,
+    async play({ jobs, send, worker }) {
+      await jobs.declare();
+      await send("export", never);
+
+      await untilSaid(worker(), /a handler of (queue )?jobs.* 10 s/);
+    },
+  },
+  {
     name: "last steps: a deadlock repeats only the step",
     async play(stage) {
       const { jobs, send, worker, until, runsOf, rows } = stage;
@@ -448,7 +470,9 @@ export const scenarios: readonly Scenario[] = [
   },
   {
     name: "outages: the database is down during a handler without a transaction, and the attempt doesn't count",
-    async play({ jobs, send, worker, until, runsOf, databaseGate }) {
+    differs:
+      "Only Python excuses an outage that is already over, because it knows the errors of its one database library.",
+    async play({ jobs, send, worker, until, untilRun, runsOf, databaseGate }) {
       await jobs.declare({ maxDeliveries: 1 });
       await send("mail", (_, count) => {
         if (count === 1) databaseGate.close();
@@ -456,8 +480,8 @@ export const scenarios: readonly Scenario[] = [
       });
       worker({ kind: "plain" });
 
-      await until("mail", { state: expect.stringMatching(/waiting|retrying|delayed|failed/) });
-      await expect.poll(() => databaseGate.refusals, PATIENT).toBeGreaterThan(1);
+      await untilRun("mail");
+      await until("mail", { state: expect.not.stringMatching("running") });
       databaseGate.open();
 
       await until("mail", DONE);

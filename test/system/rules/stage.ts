@@ -51,8 +51,6 @@ export type Failure =
 export type Act =
   | { readonly sql: string }
   | { readonly progress: unknown }
-  /** Asks Cairn for the outcome of this key. */
-  | { readonly askCairn: string }
   | { readonly throw: Failure }
   | { readonly return: unknown };
 
@@ -69,6 +67,8 @@ export interface Run {
 
 /** `count` is 1 for the first such call of its job. The handler waits until the result is there. */
 type Script = (run: Run, count: number) => Act | Act[] | undefined | Promise<Act | Act[] | undefined>;
+
+type Sending = Partial<Record<"queue" | "channel" | "group", string>>;
 
 const USUAL = {
   kind: "transaction",
@@ -91,7 +91,7 @@ export async function newStage(language: Language, database: Database) {
   onTestFinished(service.stop);
   const cairn = new Cairn({ url: service.url });
   const jobs = cairn.queue("jobs");
-  const [databaseGate, cairnGate] = [await gateTo(database.url), await gateTo(service.url)];
+  const databaseGate = await gateTo(database.url);
   await database.query("create table items (item varchar(100))");
 
   const runs: Run[] = [];
@@ -116,7 +116,7 @@ export async function newStage(language: Language, database: Database) {
   const env = {
     ...compileCache,
     DATABASE_URL: databaseGate.url,
-    CAIRN_URL: cairnGate.url,
+    CAIRN_URL: service.url,
     TEST_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     PYTHONPATH: pythonPath,
     LIBRARY: isPostgres ? "psycopg" : "django",
@@ -140,7 +140,6 @@ export async function newStage(language: Language, database: Database) {
     jobs,
     database,
     databaseGate,
-    cairnGate,
     runs,
     runsOf,
     advanceTime: service.advanceTime,
@@ -149,7 +148,7 @@ export async function newStage(language: Language, database: Database) {
       return start(setup, ["-m", "cairn", "python_worker:app", ...drain]);
     },
     /** Sends a job whose key is its name. The script says what its handler does. Without one, it returns at once. */
-    send: async (name: string, script?: Script, { queue = "jobs", channel = "mail", ...options } = {}) => {
+    send: async (name: string, script?: Script, { queue = "jobs", channel = "mail", ...options }: Sending = {}) => {
       if (script) scripts.set(name, script);
       const body = { task: queue === "jobs" ? "run" : `run.${queue}`, kwargs: { name, channel } };
       await cairn.queue(queue).send(body, { key: name, ...options });
@@ -165,7 +164,7 @@ export async function newStage(language: Language, database: Database) {
       expect.poll(() => runsOf(name).length, PATIENT).toBeGreaterThanOrEqual(count),
     until: (name: string, expected: object, queue = "jobs") =>
       expect.poll(() => cairn.queue(queue).job(name), PATIENT).toMatchObject(expected),
-    settings: async () => (await (await fetch(`${service.url}/queues/jobs`)).json()).settings,
+    settings: async () => Object(await (await fetch(`${service.url}/queues/jobs/settings`)).json()),
     rows: async () => (await database.query("select item from items")).map(({ item }) => item).sort(),
   };
 }

@@ -40,7 +40,6 @@ async function perform(job: Job, sql: Sql, part: "handler" | "step"): Promise<un
   for (const act of (await answer.json()) as Act[]) {
     if ("sql" in act) await sql.query(act.sql);
     if ("progress" in act) reportProgress(job, act.progress === "0/0" ? { share: Number.NaN } : act.progress);
-    if ("askCairn" in act) await cairn.queue("jobs").outcome(act.askCairn, { waitSeconds: 0 });
     if ("throw" in act) throw errorOf(act.throw);
     if ("return" in act) return act.return;
   }

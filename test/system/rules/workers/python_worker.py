@@ -43,8 +43,6 @@ def perform(name, tx, part):
             db.execute(tx, act["sql"])
         if "progress" in act:
             job.report_progress({"share": math.nan} if act["progress"] == "0/0" else act["progress"])
-        if "askCairn" in act:
-            functions["jobs"].outcome(act["askCairn"], wait_seconds=0)
         if "throw" in act:
             raise error_of(act["throw"])
         if "return" in act:
@@ -80,6 +78,11 @@ def define(queue):
 functions = {queue: define(queue) for queue in setup["queues"] or ["jobs"]}
 
 if __name__ == "__main__":
+    if db.library == "django":
+        cairn.create_outbox(db.connection)
+    else:
+        with db.begin() as tx:
+            cairn.create_outbox(tx)
     try:
         functions["jobs"].options(**in_snake_case(setup["send"]["options"])).send_now(**setup["send"]["kwargs"])
     except (cairn.Error, TypeError, ValueError) as error:
