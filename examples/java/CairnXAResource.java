@@ -70,7 +70,7 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     keepAlive.scheduleWithFixedDelay(this::renew, periodMs, periodMs, TimeUnit.MILLISECONDS);
   }
 
-  /** Creates a queue that keeps its failed messages, or resets its settings to those defaults. This is no part of a transaction. */
+  /** Creates a queue that keeps its failed messages. An existing queue keeps its settings. This is no part of a transaction. */
   public void declare(String queue) throws XAException {
     call("PATCH", "/queues/" + encode(queue), Map.of("declare", true), Map.of()).orThrow();
   }
