@@ -28,6 +28,8 @@ interface Rules {
   readonly leaseMs: number;
   /** The messages share a transaction, which an interruption of any of them rolls back. */
   readonly hasTransaction: boolean;
+  /** An unguarded call has ignored its time limit. */
+  readonly onOverdue?: (() => void) | undefined;
 }
 
 /** How long a job waits whose earlier handler still runs. */
@@ -182,7 +184,10 @@ export class Attempt {
     this.#after(seconds * 1_000, () => {
       this.#isOverdue = true;
       abortIfDue();
-      this.#after(HEEDING_MS, () => this.#report(keepsItsJob(seconds), copyForReport));
+      this.#after(HEEDING_MS, () => {
+        this.#report(keepsItsJob(seconds), copyForReport);
+        this.#rules.onOverdue?.();
+      });
     });
   }
 

@@ -60,6 +60,20 @@ describe("a handler without a transaction", () => {
     expect(handle).toHaveBeenCalledOnce();
   });
 
+  it("doesn't hold up its queue if it hangs past its time limit", async () => {
+    const { queue, options, outcome } = await newJob();
+    const { handle, end } = slowHandler();
+    await queue.send("b", { key: "b" });
+    queue.consume((message) => (message.body === "a" ? handle(message) : undefined), {
+      ...options,
+      handlerTimeoutSeconds: 0.01,
+    });
+
+    expect(await queue.outcome("b", { waitSeconds: 60 })).toMatchObject({ state: "done" });
+    end();
+    expect(await outcome()).toMatchObject({ state: "done" });
+  });
+
   it.for(["before", "after"])(
     "fails if it has read its signal %s its time limit, because it may have given up",
     async (when) => {
@@ -147,7 +161,7 @@ it("a consumer takes no jobs while 100 handlers hang, and ends if none returns w
   await expect.poll(() => errors.join()).toContain("takes no jobs");
   await fire(60_000);
 
-  await expect(consumer.done).rejects.toThrow("still run after their signals have aborted");
+  await expect(consumer.done).rejects.toThrow("still run after a time limit or an abort");
   expect(messages.length).toBeGreaterThanOrEqual(100);
   expect(messages.length).toBeLessThan(150);
 });

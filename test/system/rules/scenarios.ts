@@ -5,6 +5,8 @@
  * These differences have no scenario:
  * - A Node consumer stops taking jobs when 100 handlers hang, and a Python worker when as many hang as it has threads. A promise keeps
  *   only memory, so one job that hangs in each attempt need not end a Node application.
+ * - If a drain ends a handler that is past its time limit, only Python counts that attempt. There, the hang may be why the worker stops.
+ * - After a failed commit, only Node applies a handler's lower limit. Python leaves such a branch to the relay, which knows the queue's.
  * - Crons in Node may overlap, and outlive their code, because they are timers that the program sets itself.
  * - The Node client installs no signal handler, because it is a library. `cairn-worker` is a program.
  *
