@@ -49,10 +49,10 @@ export const resetsOf = (
     : resets;
 };
 
-/** The declared settings that differ from their defaults, and that a declaration can remove. */
+/** The declared settings that differ from their defaults, and that null removes. For `deadLetterQueue`, it would end dead letters. */
 export const keptBy = (queue: Queue): readonly string[] =>
-  Object.entries(resetsOf(queue, queue.named ?? [], {}))
-    .filter(([name, usual]) => queue.named?.includes(name) && (Reflect.get(queue.settings, name) ?? usual) !== usual)
+  Object.entries(resetsOf(queue, queue.named?.filter((name) => name !== "deadLetterQueue") ?? [], {}))
+    .filter(([name, usual]) => (Reflect.get(queue.settings, name) ?? usual) !== usual)
     .map(([name]) => name);
 
 /** It neither resumes the queue, nor lowers the partitions to which it has grown. `named`: what is declared afterwards. */
