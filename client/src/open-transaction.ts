@@ -80,7 +80,7 @@ const REFUSED = "was called inside a transaction, but would commit on its own, a
 const SURVIVED = "was called by code that a failed transaction had started, and no rollback undoes that call";
 
 /** A call site shows only its function's name, so this attempt's function has a special one for a moment. */
-const isOnStack = ({ run, hasRefused }: Attempt): boolean => {
+export const isOnStack = ({ run, hasRefused }: Pick<Attempt, "run" | "hasRefused">): boolean => {
   const { stackTraceLimit, prepareStackTrace } = Error;
   const namesOf = (_: Error, sites: NodeJS.CallSite[]): string => sites.map((site) => site.getFunctionName()).join();
   Object.defineProperty(run, "name", { value: "cairn:examined" });

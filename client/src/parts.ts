@@ -9,15 +9,15 @@
  * | `closing`  | no transaction with a database begins. The others and each `db` finish   |
  * | `stopped`  | each new call fails at once, and none is repeated                        |
  */
-import { CairnError } from "./errors.ts";
+import { CairnError, Reject } from "./errors.ts";
 import { isInWorkers, newSetOfRequest } from "./platform.ts";
 import { endsWithin } from "./waiting.ts";
 
 export interface Stoppable {
   /** Without `withinMs`, a consumer lets its handlers without a transaction finish. */
   stop(options: { readonly withinMs?: number }): Promise<unknown>;
-  /** Of a `db`. Resolves if its database takes writes. */
-  probeDatabase?(): Promise<unknown>;
+  /** Of a `db`. Whether its database takes no writes, and that explains the error. */
+  isOutage?(error: unknown): Promise<boolean>;
 }
 
 /** A database's redo log, as consumers without a transaction use it. */
@@ -64,8 +64,9 @@ export class Parts {
     return () => void this.#databases.delete(held);
   }
 
-  probeDatabases(): Promise<unknown> {
-    return Promise.all([...this.#databases].map((held) => held.deref()?.probeDatabase?.()));
+  async isOutage(error: unknown): Promise<boolean> {
+    if (error instanceof Reject) return false;
+    return (await Promise.all([...this.#databases].map((held) => held.deref()?.isOutage?.(error)))).includes(true);
   }
 
   /** `stop` waits for this work. The result has its error. A second listener would hide the caller from `refuseInTransaction`. */

@@ -11,6 +11,7 @@ import { sharedByCopies } from "../brand.ts";
 import { asMember } from "../cohorts/members.ts";
 import { decisionIn, HandlerTimeoutError, RetryLater } from "../errors.ts";
 import { handledMessages, type Message, watchedSignals } from "../message.ts";
+import { isOnStack } from "../open-transaction.ts";
 import { unref } from "../platform.ts";
 import { jobNameOf } from "../print-error.ts";
 import { noteValues } from "../results.ts";
@@ -50,7 +51,8 @@ export class Attempt {
   readonly #report: Report;
   readonly #givenUp = new AbortController();
   readonly #timers: NodeJS.Timeout[] = [];
-  #hasBegunUnguarded = false;
+  /** Awaits the unguarded call, if one has begun. */
+  #unguarded: (() => Promise<unknown>) | undefined;
   /** An unguarded call runs past its time limit. */
   #isOverdue = false;
 
@@ -64,9 +66,10 @@ export class Attempt {
     }
   }
 
-  /** A new attempt would repeat its work, so `stop` waits for it by default. That includes its last step. */
-  get mustFinish(): boolean {
-    return this.#hasBegunUnguarded && !this.#isOverdue && this.interrupted === undefined;
+  /** A new attempt would repeat its work, so `stop` waits for it and for its last step by default, unless it awaits that `stop`. */
+  mustFinish(): boolean {
+    if (this.#unguarded !== undefined && isOnStack({ run: this.#unguarded })) this.#unguarded = undefined;
+    return this.#unguarded !== undefined && !this.#isOverdue && this.interrupted === undefined;
   }
 
   /** Waits for the work, which uses `call`, and for the user's code. After an interruption, it fails with that and not with their errors. */
@@ -88,7 +91,6 @@ export class Attempt {
     const messages = this.#items.map(({ message }) => message);
     for (const { signal } of messages) signal.throwIfAborted();
     this.hasStarted = true;
-    this.#hasBegunUnguarded ||= kind === "unguarded";
     const first = messages[0] as Message;
     const jobs = kind === "unguarded" ? this.#items.map(jobOf) : [];
     for (const job of jobs) {
@@ -98,12 +100,14 @@ export class Attempt {
         await unlessAborted(first.signal, Promise.allSettled([unguardedCalls.get(job)]));
       }
     }
+    const run = async (): Promise<unknown> => {
+      this.#watchTime(first, kind);
+      return await handler();
+    };
+    if (kind === "unguarded") this.#unguarded = run;
     let returned: unknown;
     try {
-      this.running = asMember(messages, async () => {
-        this.#watchTime(first, kind);
-        return handler();
-      });
+      this.running = asMember(messages, run);
       for (const job of jobs) unguardedCalls.set(job, this.running);
       returned = await this.running;
     } catch (thrown) {

@@ -9,6 +9,7 @@
 
 import { isUnavailable, Reject, RetryLater } from "../errors.ts";
 import type { Message, Redelivery } from "../message.ts";
+import type { Parts } from "../parts.ts";
 import { reasonOf } from "../reason.ts";
 import { withJitter } from "../retry-policy.ts";
 import { Controls, type HandlerControls } from "./controls.ts";
@@ -59,9 +60,9 @@ export class Failures<T> {
   /** Why last deliveries have failed, by sequence and number. If a COMMIT fails, the rollback returns its message before it can be rejected. */
   readonly #lastReasons = new Map<string, string>();
 
-  constructor(controls: HandlerControls<T>, database: Watched | undefined, probeOthers?: () => Promise<unknown>) {
+  constructor(controls: HandlerControls<T>, database: Watched | undefined, parts?: Parts) {
     this.controls = new Controls(controls);
-    this.outages = new Outages(database, probeOthers);
+    this.outages = new Outages(database, parts);
   }
 
   /** A message that has failed before must not take a batch with it. */

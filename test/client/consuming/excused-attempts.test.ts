@@ -104,20 +104,21 @@ postgresOnly.it("DynamoDB: a throttled read is excused, but not the throttling o
   expect(await after(new ProvisionedThroughputExceededException(fields))).toBe("excused");
 });
 
-it("a handler without a transaction loses no attempt while a db of its Cairn is down", async () => {
+it("a handler without a transaction is excused only for the outage's own errors, and its consumer goes on", async () => {
   const shop = await newShop();
-  const user = await shop.createUser();
-  await shop.open({}, shop.newPool({ user }));
-  const attempts: number[] = [];
+  const pool = shop.newPool({ user: await shop.createUser() });
+  const db = await shop.open({}, pool);
+  const attempts: Record<string, number[]> = { writes: [], mails: [] };
   const allowWrites = await shop.refuseWrites();
-  await shop.queue.send("a");
-  const handle = ({ deliveryCount }: Message): void => {
-    if (attempts.push(deliveryCount) < 3) throw new Error("no milk");
+  await shop.queue.sendAll([{ body: "writes" }, { body: "mails" }]);
+  const handle = async ({ body, deliveryCount }: Message): Promise<void> => {
+    const runs = attempts[String(body)]?.push(deliveryCount);
+    if (runs === 1 && body === "mails") throw new Error("no such address");
+    if (runs === 1) await db.transaction((tx) => tx.query(insert, ["a"]));
   };
   await using _ = shop.queue.consume(handle, { ...shop.quick, retryDelaySeconds: 0 });
-  await expect.poll(() => shop.errors).toContain("no milk");
-  await allowWrites();
 
+  await expect.poll(() => attempts).toEqual({ writes: [1, 1], mails: [1, 2] });
+  await allowWrites();
   await shop.expectEmpty();
-  expect(attempts).toEqual([1, 1, 2]);
 });

@@ -119,6 +119,38 @@ describe("a handler without a transaction", () => {
     expect(await new Cairn({ url: service.baseUrl }).queue(queue.name).job("a")).toMatchObject({ state: "done" });
   });
 
+  it.for(["consumer", "cairn"])("doesn't hold up the stop of its %s, if it awaits that", async (whose) => {
+    const { cairn, queue, options } = await newJob();
+    const [fire, stopped] = [spyOnTimers(), vi.fn()];
+    const handle = async (): Promise<void> => {
+      await (whose === "cairn" ? cairn : consumer).stop();
+      stopped();
+    };
+    const consumer = queue.consume(handle, options);
+    await fire(25_000);
+
+    await expect.poll(() => stopped).toHaveBeenCalled();
+  });
+
+  it("finishes after a stop that it has called, but doesn't await, and the rest of its batch returns", async () => {
+    const { queue, options } = await newJob();
+    await queue.sendAll([{ body: "b" }, { body: "c" }]);
+    const { handle, messages, end } = slowHandler();
+    const [fire, warnings] = [spyOnTimers(), watchWarnings()];
+    const consumer = queue.consumeBatch(async (batch) => {
+      if (batch.length > 1) throw new Error("one at a time");
+      void consumer.stop();
+      await handle(batch[0] as Message<string>);
+    }, options);
+    await fire(25_000);
+    await expect.poll(() => warnings.text()).toContain("pass withinMs");
+    end();
+    await consumer.done;
+
+    expect(messages.map(({ body, signal }) => [body, signal.aborted])).toEqual([["a", false]]);
+    expect(await queue.stats()).toMatchObject({ available: 2, leased: 0 });
+  });
+
   it("doesn't hold up stop once it is past its own time limit", async () => {
     const { queue, options } = await newJob();
     const { handle, messages, started } = slowHandler();
