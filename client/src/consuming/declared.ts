@@ -1,13 +1,7 @@
 /** The defaults that a consumer applies to each job. */
-import type { Delivery } from "../api.ts";
-import { keepEnd } from "../results.ts";
 import { HANDLER_TIMEOUT_SECONDS } from "../retry-policy.ts";
 import { RESULTS_PER_TRANSACTION } from "../sending/limits.ts";
-
-interface Leased {
-  readonly form: Delivery & { readonly deliveryId: string };
-  readonly lost: { readonly signal: AbortSignal };
-}
+import type { Item } from "./failures.ts";
 
 /** `unguarded`: a handler without a transaction. `connected`: one that has a connection of the pool, unless it is a last step. */
 export type CallKind = "unguarded" | "connected";
@@ -24,13 +18,8 @@ export const SLOW_CALLS: Readonly<Record<CallKind, { readonly seconds: number; r
   },
 };
 
-/** Call it before any code of the user gets the message. */
-export const keepEndOfKey = ({ form, lost }: Leased): void => {
-  if (form.key !== undefined) keepEnd(lost.signal, form.deliveryId);
-};
-
 /** The end of each job with a key takes room in its transaction. One that is too large would be refused only after its handler has run. */
-export const fittingParts = <T extends { readonly leased: Leased }>(items: readonly T[]): readonly (readonly T[])[] => {
+export const fittingParts = <T>(items: readonly Item<T>[]): readonly (readonly Item<T>[])[] => {
   const size = RESULTS_PER_TRANSACTION;
   const keepsEnds = items.some(({ leased: { form } }) => form.key !== undefined);
   return keepsEnds && items.length > size ? [items.slice(0, size), ...fittingParts(items.slice(size))] : [items];
