@@ -87,7 +87,7 @@ export class Quarantine {
     const nowMs = performance.now();
     if (form.alone)
       warnOnce("CAIRN_CRASH", `queue ${this.#leases.queue} ${RUNS_ALONE}`, `. The first is ${form.messageId}`);
-    if (nowMs > series.endsAtMs && !running.values().some(({ isSuspect }) => isSuspect)) series.beganAtMs = nowMs;
+    if (nowMs > series.endsAtMs && ![...running].some(({ isSuspect }) => isSuspect)) series.beganAtMs = nowMs;
     const steps = form.lastDelivery ? Number.POSITIVE_INFINITY : STEPS_OF_A_SERIES * 2 ** (form.deliveryCount - 2);
     const untilMs = series.beganAtMs + steps * this.#stepMs;
     if (nowMs >= untilMs) return undefined;
@@ -96,7 +96,7 @@ export class Quarantine {
   }
 
   async #waitForTurn(own: NonNullable<typeof suspect>): Promise<void> {
-    const mustWait = (): boolean => running.values().some(({ untilMs }) => performance.now() < untilMs);
+    const mustWait = (): boolean => [...running].some(({ untilMs }) => performance.now() < untilMs);
     for (const { leases } of running) leases?.endWait();
     // The call that has brought it ends in this turn of the event loop.
     await nextTurn();
