@@ -17,17 +17,18 @@ export const emptyRoute: Route = {
 };
 
 const NOT_FOR_TESTS =
-  "emptyCairn deletes all jobs, and this store may not be for tests: run the service, or the tests that embed it, with NODE_ENV=test and no other " +
-  "CAIRN_ENVIRONMENT. A store in PostgreSQL must also have been created that way, so give the tests a new database";
+  "emptyCairn deletes all jobs, and this store may not be for tests: use one in memory, or a new database in PostgreSQL. For that, " +
+  "run the service, or the tests that embed it, with NODE_ENV=test and no other CAIRN_ENVIRONMENT, from the first start on";
 
 export const emptyHandler =
   (service: Service, { isTemporary, home }: ServiceParts): Handler =>
   async (_, { getRemainingTimeInMillis }) => {
     const call = service.openCall(getRemainingTimeInMillis);
     try {
-      // A test may have been given the URL of another database. Only a truncation removes this record.
-      const format = home && (await call.store.read(formatKey));
-      const isForTests = readEnvironment(process.env).name === "test" && (!format || readHome(format).name === "test");
+      // A test may have been given another store, and only one with a home notes what it is for. Only a truncation removes this record.
+      const format = await call.store.read(formatKey);
+      const isForTests =
+        home && readEnvironment(process.env).name === "test" && (!format || readHome(format).name === "test");
       if (!isTemporary && !isForTests) return problemOf({ refusal: "not-allowed", detail: NOT_FOR_TESTS });
       await emptyQueues(call);
       return { statusCode: 200, headers: { "content-type": "application/json" }, body: '{"emptied":true}' };

@@ -2,8 +2,9 @@
 import { randomUUID } from "node:crypto";
 import type { MessageInput, TimerInput } from "../../client/src/api.ts";
 import type { Target, Work } from "../../client/src/coordinator/branch.ts";
-import { firstOccurrence } from "../../shared/broker/timers/cron.ts";
-import { plainCron } from "../../shared/domain/cron.ts";
+import { guardedChangeBody } from "../../shared/api/requests/queues.ts";
+import { deleteNulls, parseWith } from "../../shared/api/validation.ts";
+import { dueAtMsOf } from "./outbox.ts";
 import type { Savepoints } from "./savepoints.ts";
 
 /** The fields of those calls' bodies. */
@@ -13,8 +14,7 @@ interface Body extends TimerInput, Pick<Work, "timers"> {
   readonly enqueue: readonly (Target & Pick<Body, "messages">)[];
 }
 
-export async function answer(savepoints: Savepoints, method: string, path: string, given?: object): Promise<unknown> {
-  const body = given as Body;
+export async function answer(savepoints: Savepoints, method: string, path: string, body: Body): Promise<unknown> {
   const url = new URL(path, "http://cairn.invalid");
   const [, kind, name = "", part = "", inPath = ""] = url.pathname.split("/");
   const key = url.searchParams.get("key") ?? inPath;
@@ -23,7 +23,13 @@ export async function answer(savepoints: Savepoints, method: string, path: strin
     return savepoints.run((outbox) => outbox.store({ sent, timers }));
   };
   switch (`${method} ${kind} ${part}`.trim()) {
-    case "PATCH queues":
+    case "PATCH queues": {
+      const json = JSON.parse(JSON.stringify(body));
+      deleteNulls(guardedChangeBody, json);
+      const settings = parseWith(guardedChangeBody, json);
+      if ("refusal" in settings) throw new TypeError(settings.detail);
+      return body;
+    }
     case "PUT exchanges":
     case "PUT exchanges bindings":
       return body;
@@ -37,11 +43,9 @@ export async function answer(savepoints: Savepoints, method: string, path: strin
     }
     case "POST dtx commit":
       return store(body.enqueue, body.timers);
-    case "PUT queues timers": {
-      const dueAt = dueAtMsOf(body);
+    case "PUT queues timers":
       await store([], [{ queue: name, key, ...body }]);
-      return { dueAt };
-    }
+      return { dueAt: dueAtMsOf(body) };
     case "DELETE queues timers":
       return { cancelled: await savepoints.run((outbox) => outbox.cancelTimer(name, key)) };
     default:
@@ -54,12 +58,3 @@ export const leftOut = (call: string): Error =>
     `testCairn has no service, so it leaves out ${call}. To see jobs, call sentJobs(). To get a result, call runJobs(), ` +
       "which returns each job with its value. Test anything else with openCairn",
   );
-
-export function dueAtMsOf({ at, inSeconds = 0, cron, timeZone = "UTC" }: Omit<TimerInput, "message">): number {
-  if (cron === undefined) return at === undefined ? Date.now() + inSeconds * 1_000 : new Date(at).getTime();
-  const expression = plainCron(cron);
-  if (typeof expression !== "string") throw new TypeError(`cron ${expression.fault}`);
-  const first = firstOccurrence({ expression, timeZone }, Date.now(), "");
-  if (typeof first !== "number") throw new TypeError(first.detail);
-  return first;
-}

@@ -7,19 +7,18 @@ import { inOrder } from "../../client/src/databases/postgres/placeholders.ts";
 import { DEFAULT_SCHEMA, literal, namesIn } from "../../client/src/databases/postgres/tables.ts";
 import type { Rows } from "../../client/src/databases/sql/connection.ts";
 
+export type Run<Result = unknown> = (statement: string, values?: readonly unknown[]) => Promise<Result>;
+
 export interface Dialect {
   query(text: string): Promise<Rows>;
-  /** Runs the statement that sets a savepoint. Rejects outside a transaction. */
-  begin(savepoint: string): Promise<unknown>;
-  /** What a transaction's function gets besides the methods that send. */
-  readonly members: object;
+  /** What a transaction's function gets besides the methods that send. `guard` wraps those that run a statement. */
+  members(guard: (run: Run) => Run): object;
   /** The application's outbox, if it exists. Otherwise a temporary table, because creating the outbox would block other tests. */
   findOutbox(): Promise<string>;
   /** A condition for the rows that the test has written. */
   readonly isOwn: string;
   literal(text: string): string;
-  /** Convert between a column of bytes and base64. */
-  toBytes(base64: string): string;
+  /** The column of bytes, in base64. */
   readonly fromBytes: string;
 }
 
@@ -32,9 +31,9 @@ export function dialectOf(tx: unknown, adapter: Database<unknown> | undefined, s
     if (typeof adapter.query !== "function") throw new TypeError("write the adapter like { adapter: fromKnex(knex) }");
     const isWhole = "totalCount" in given || "getQueryInterface" in given || adapter.isOnPool?.(given);
     if (!tx || isWhole) throw needsTransaction();
-    return onPostgres(tx, (text, values) => adapter.query(tx, ...inOrder(text, values)), schema);
+    return onPostgres(tx, (text, values = []) => adapter.query(tx, ...inOrder(text, values)), schema);
   }
-  if (given.escapeLiteral) return onPostgres(tx, (text, values) => queryInTurn(given, text, values), schema);
+  if (given.escapeLiteral) return onPostgres(tx, (text, values = []) => queryInTurn(given, text, values), schema);
   if (given.isTransaction && given.client?.dialect === "mysql")
     return onMysql(given.client.acquireConnection().then(withPromises), schema);
   const connection = given.rollback && given.session ? given.session.client : given;
@@ -51,19 +50,11 @@ const needsTransaction = (): Error =>
 const withPromises = (connection: MysqlConnection & { promise?(): MysqlConnection }): MysqlConnection =>
   connection.promise?.() ?? connection;
 
-function onPostgres(
-  client: unknown,
-  run: (text: string, values: readonly unknown[]) => Promise<{ readonly rows: Rows }>,
-  schema = DEFAULT_SCHEMA,
-): Dialect {
-  const query: Dialect["query"] = async (text) => (await run(text, [])).rows;
-  // A savepoint can't have an isolation level of its own.
-  const ofUser = async (text: string, values: readonly unknown[] = []): ReturnType<typeof run> =>
-    /^\s*set transaction isolation level [\w ,]+;?$/i.test(text) ? { rows: [] } : run(text, values);
+function onPostgres(client: unknown, run: Run<{ readonly rows: Rows }>, schema = DEFAULT_SCHEMA): Dialect {
+  const query: Dialect["query"] = async (text) => (await run(text)).rows;
   return {
     query,
-    begin: query,
-    members: { client, query: ofUser },
+    members: (guard) => ({ client, query: guard(run) }),
     async findOutbox() {
       const temporary = "pg_temp.cairn_test_outbox";
       const names = [namesIn(schema).outbox, temporary].map((name) => `to_regclass(${literal(name)})`);
@@ -78,42 +69,34 @@ function onPostgres(
     // A visible row that has not committed is this transaction's. `xmin` has only the lower half of its id.
     isOwn: "txid_status((txid_current() >> 32 << 32) + xmin::text::bigint) = 'in progress'",
     literal,
-    toBytes: (base64) => `decode(${base64}, 'base64')`,
     fromBytes: "encode(bytes, 'base64')",
   };
 }
 
 function onMysql(given: MysqlConnection | Promise<MysqlConnection>, schema: string | undefined): Dialect {
+  let client: MysqlConnection;
   const query: Dialect["query"] = async (text) => {
-    const connection = await given;
-    Object.assign(members, { client: connection });
-    return (await queryOn(connection, text)).rows;
-  };
-  const members = {
-    query: async (text: unknown, values?: unknown) => (await given).query(text, values),
-    execute: async (text: unknown, values?: unknown) => (await given).execute(text, values),
+    client = await given;
+    return (await queryOn(client, text)).rows;
   };
   return {
     query,
-    members,
-    async begin(savepoint) {
-      // Outside a transaction, MySQL accepts a savepoint, and forgets it at once.
-      for (const text of [savepoint, `release ${savepoint}`, savepoint]) await query(text);
-    },
+    members: (guard) => ({
+      client,
+      query: guard((text, values) => client.query(text, values)),
+      execute: guard((text, values) => client.execute(text, values)),
+    }),
     async findOutbox() {
-      const place = schema === undefined ? "database()" : mysql.literal(schema);
-      const prefix = schema === undefined ? "" : `${mysql.quoted(schema)}.`;
-      const where = `table_schema = ${place} and table_name = 'cairn_outbox'`;
-      if ((await query(`select 1 from information_schema.tables where ${where}`)).length > 0)
-        return `${prefix}cairn_outbox`;
+      const outbox = schema === undefined ? "cairn_outbox" : `${mysql.quoted(schema)}.cairn_outbox`;
+      if (await query(`select 1 from ${outbox} limit 0`).catch(() => false)) return outbox;
       // Unlike other tables, a temporary one is created without a commit.
-      const columns = `id serial, ${COLUMNS}, body longtext, bytes longblob, options longtext`;
+      const columns = `id serial, ${COLUMNS}, body longtext, bytes longblob, options longtext, origin char(64) default (database())`;
       await query(`create temporary table if not exists cairn_test_outbox (${columns}) engine InnoDB charset utf8mb4`);
       return "cairn_test_outbox";
     },
-    isOwn: "true",
+    // MySQL can't tell which rows have committed. The other databases of the server may share a schema.
+    isOwn: schema === undefined ? "true" : "origin = database()",
     literal: mysql.literal,
-    toBytes: (base64) => `from_base64(${base64})`,
     fromBytes: "to_base64(bytes)",
   };
 }

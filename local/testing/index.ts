@@ -1,4 +1,5 @@
 /** The entry `cairn-server/testing`. The types of this file may name only the client's. */
+import type { QueuePage } from "../../client/src/api.ts";
 import type { Cairn } from "../../client/src/cairn.ts";
 import type { MysqlConnection } from "../../client/src/databases/mysql/pool.ts";
 import type { ForeignTransaction } from "../../client/src/databases/mysql/sending.ts";
@@ -63,10 +64,30 @@ export function testCairn(transaction: unknown, options: TestCairnOptions = {}):
  * Empties a real service between tests: its jobs in any state, timers, keys, deduplication ids, results and history. Queues, bindings
  * and running consumers stay. Pass the `db`, too, so that no row of its outbox arrives later.
  *
- * The service refuses unless its store is in memory, or it runs with `NODE_ENV=test` on a store that was created that way.
+ * The service refuses unless its store is in memory, or it runs with `NODE_ENV=test` on a store in PostgreSQL that was created that way.
  */
-export async function emptyCairn(cairn: Cairn, db?: { flush(): Promise<void> }): Promise<void> {
-  if (cairn?.connection === undefined) throw new TypeError("write emptyCairn(cairn, db), with those of openCairn");
-  await db?.flush();
-  await cairn.connection.call("POST", "/store/empty", { mayLackRoute: true });
+export async function emptyCairn(cairn: Cairn, db?: WithOutbox): Promise<void> {
+  if (cairn?.connection === undefined || (db && !db.flush))
+    throw new TypeError("write emptyCairn(cairn, db), with those of openCairn");
+  // Until its own queue is emptied, a handler can send to one that is empty already.
+  for (let pass = 0; pass < MOST_PASSES; pass++) {
+    await cairn.connection.call("POST", "/store/empty", { mayLackRoute: true });
+    if (db) await drain(db);
+    const { queues } = await cairn.connection.call<QueuePage>("GET", "/queues?limit=500");
+    if (queues.every(({ enqueued }) => Number(enqueued) === 0)) return;
+  }
+  throw new Error("jobs keep arriving while emptyCairn runs: stop their sender, or give each test file its own store");
 }
+
+const MOST_PASSES = 20;
+
+type WithOutbox = Pick<Transactions<unknown>, "flush" | "resolveSetAside">;
+
+/** Deletes the rows that no queue takes, because they would fail each later test. The error names some of them. */
+const drain = (db: WithOutbox): Promise<void> =>
+  db.flush().catch(async (error) => {
+    if (!Array.isArray(error.cause)) throw error;
+    const ids = error.cause.flatMap((rows: { ids: string[] }) => rows.ids);
+    await db.resolveSetAside("delete", ids);
+    await drain(db);
+  });

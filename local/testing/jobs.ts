@@ -5,8 +5,7 @@ import { fieldsOf, handledMessages, type Message } from "../../client/src/messag
 import type { Queue } from "../../client/src/queues/queue.ts";
 import { noteValues } from "../../client/src/results.ts";
 import { decodeBody, validate } from "../../client/src/sending/encoding.ts";
-import { dueAtMsOf } from "./calls.ts";
-import { queueOf, type Stored } from "./outbox.ts";
+import { dueAtMsOf, queueOf, type Stored } from "./outbox.ts";
 import type { Savepoints } from "./savepoints.ts";
 import type { RunJobsOptions, SentJob } from "./types.ts";
 
@@ -24,11 +23,9 @@ const MOST_FOLLOWERS = 500;
 
 export class TestJobs {
   readonly handlers = new Map<string, Registered>();
-  /** The last one of each name that the application has made. */
-  readonly queues = new Map<string, Queue>();
   readonly #savepoints: Savepoints;
   /** How the jobs of each cohort have ended. */
-  readonly #ends = new Map<string, { done: number; failed: number }>();
+  readonly #ends = new Map<string, ("done" | "failed")[]>();
 
   constructor(savepoints: Savepoints) {
     this.#savepoints = savepoints;
@@ -83,13 +80,11 @@ export class TestJobs {
         return returned;
       });
       end = "done";
-      const valueAt = (i: number): unknown => (values instanceof Map ? values.get(messages[i]) : undefined);
-      return await Promise.all(
-        batch.map(async (job, i) => ({ ...(await this.#shown(job, queue)), value: valueAt(i) })),
-      );
+      const shown = await Promise.all(batch.map((job) => this.#shown(job, queue)));
+      return shown.map((job, i) => ({ ...job, value: values instanceof Map ? values.get(messages[i]) : undefined }));
     } finally {
       for (const { deliveryId } of messages) handledMessages.delete(deliveryId);
-      for (const { message } of batch) if (message.cohort) this.#endsOf(message.cohort)[end]++;
+      for (const { message } of batch) if (message.cohort) this.#ends.getOrInsert(message.cohort, []).push(end);
     }
   }
 
@@ -97,12 +92,11 @@ export class TestJobs {
     const { message, timer } = job;
     const { messageId = randomUUID() } = message;
     const id = timer?.afterCohort;
-    const ends = id === undefined ? undefined : this.#endsOf(id);
     return {
       body: await validate(queue.schema, decodeBody(message)),
       ...fieldsOf({ ...message, messageId, identity: randomUUID(), enqueuedAt: new Date().toISOString() }),
       ...(timer && { timer: { key: timer.key, scheduledAt: new Date(timeOf(job)) } }),
-      ...(id && ends && { afterCohort: { id, total: ends.done + ends.failed, ...ends, ...NONE_LEFT } }),
+      ...(id && { afterCohort: { id, ...countsOf(this.#ends.get(id) ?? []) } }),
       deliveryId: randomUUID(),
       queue: queue.name,
       deliveryCount: 1,
@@ -112,8 +106,7 @@ export class TestJobs {
 
   async #shown(job: Stored, given?: Queue): Promise<SentJob> {
     const { body: _, bodyEncoding: __, contentType, at, delaySeconds, ...fields } = job.message;
-    const name = String(queueOf(job));
-    const queue = given ?? this.handlers.get(name)?.queue ?? this.queues.get(name);
+    const queue = given ?? this.handlers.get(String(queueOf(job)))?.queue;
     const options = {
       ...fields,
       ...(at ? { at: new Date(at) } : delaySeconds !== undefined && { delaySeconds }),
@@ -122,13 +115,12 @@ export class TestJobs {
     const body = await validate(queue?.schema, decodeBody(job.message));
     return { ...job.target, body, options, ...(job.timer && { timer: job.timer }) } as SentJob;
   }
-
-  #endsOf(cohort: string): { done: number; failed: number } {
-    return this.#ends.getOrInsert(cohort, { done: 0, failed: 0 });
-  }
 }
 
-const NONE_LEFT = { pending: 0, removed: 0, timedOut: false };
+function countsOf(ends: readonly string[]): Omit<NonNullable<Message["afterCohort"]>, "id"> {
+  const done = ends.filter((end) => end === "done").length;
+  return { total: ends.length, done, failed: ends.length - done, pending: 0, removed: 0, timedOut: false };
+}
 
 const nameOf = (queue: string | { readonly name: string }): string => (typeof queue === "string" ? queue : queue.name);
 

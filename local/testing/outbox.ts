@@ -1,48 +1,52 @@
 /**
  * A test's jobs are rows of the outbox, in its own transaction. So a rollback forgets them, and the jobs of triggers are among them.
- * A real outbox has no timers or cohorts. Here they are in one more option of a row, which never commits.
+ * A real outbox has no timers or cohorts, so the kit's own rows are for a queue that doesn't exist, and their body is the whole job.
  */
-import type { MessageInput, TimerInput } from "../../client/src/api.ts";
+
+import type { TimerInput } from "../../client/src/api.ts";
 import type { Addressed, Work } from "../../client/src/coordinator/branch.ts";
-import { type Columns, columnsOf, messageIn, type Row } from "../../client/src/outbox/rows.ts";
+import { isCommit } from "../../client/src/databases/mysql/text.ts";
+import { kindOf } from "../../client/src/databases/postgres/statement-kinds.ts";
+import { checkMessage } from "../../client/src/outbox/check.ts";
+import { messageIn, type Row } from "../../client/src/outbox/rows.ts";
 import { Collector, type Outgoing, type Sink } from "../../client/src/queues/collector.ts";
 import type { Declared } from "../../client/src/queues/queue.ts";
-import type { Dialect } from "./dialects.ts";
+import { firstOccurrence } from "../../shared/broker/timers/cron.ts";
+import { plainCron } from "../../shared/domain/cron.ts";
+import type { Dialect, Run } from "./dialects.ts";
 
 export interface Stored extends Addressed {
   readonly id: string;
   readonly timer?: Omit<TimerInput, "message"> & { readonly key: string };
 }
 
-const KIT = "cairn-test";
+const JOB = "cairn-test-job";
+/** A row that a rollback to a savepoint removes. Each has its own number. */
+const MARK = "cairn-test-mark";
+let marks = 0;
 
 export class TestOutbox {
-  readonly dialect: Dialect;
+  readonly #dialect: Dialect;
   readonly #table: string;
   #lastSend: Promise<unknown> = Promise.resolve();
 
   constructor(dialect: Dialect, table: string) {
-    this.dialect = dialect;
+    this.#dialect = dialect;
     this.#table = table;
   }
 
   /** Runs a transaction's function with the real collector, and stores what it has sent. */
   async collect<R>(declared: Declared, work: (tx: Outgoing) => R | Promise<R>): Promise<R> {
-    // A mark is a row without a destination, which a rollback to a savepoint removes.
-    let marks = 0;
-    const set = (): Promise<number> => {
-      const mark = ++marks;
-      return this.#insert({ body: String(mark) }).then(() => mark);
-    };
-    const remaining = async (): Promise<ReadonlySet<number>> => {
-      const rows = marks === 0 ? [] : await this.#select("queue is null and exchange is null");
-      for (const { id } of rows) await this.delete(id);
-      return new Set(rows.map(({ body }) => Number(body)));
-    };
+    const set = (mark = ++marks): Promise<number> => this.#insert(MARK, mark).then(() => mark);
+    const remaining = async (): Promise<ReadonlySet<number>> =>
+      new Set((await this.#select(`queue = '${MARK}'`)).map(({ body }) => Number(body)));
     const collector = new Collector(declared, { set, remaining }, this.#sink);
     let result: R | undefined;
     const collected = await collector.collect(async () => {
-      result = await work({ ...collector.outgoing, ...this.dialect.members });
+      result = await work({
+        ...collector.outgoing,
+        ...this.#dialect.members((run) => guarded.bind(null, collector, run)),
+      });
     });
     await this.store(collected);
     return result as R;
@@ -54,6 +58,8 @@ export class TestOutbox {
       await this.cancelTimer(queue, key);
       if ("cancel" in change) continue;
       const { message, ...when } = change;
+      // Throws if the cron is invalid.
+      dueAtMsOf(when);
       await this.#add({ target: { queue }, message }, { key, ...when });
     }
   }
@@ -65,16 +71,12 @@ export class TestOutbox {
   }
 
   async read(): Promise<readonly Stored[]> {
-    return (await this.#select("(queue is not null or exchange is not null)")).map((row) => {
-      const { [KIT]: extra, ...options } = JSON.parse(row.options ?? "{}") ?? {};
-      const { target, message } = messageIn(extra ? { ...row, options: JSON.stringify(options) } : row);
-      const cohort = extra?.cohort && { cohort: extra.cohort };
-      return { id: row.id, target, message: { ...message, ...cohort }, timer: extra?.timer };
-    });
+    const rows = await this.#select(`coalesce(queue, '') <> '${MARK}'`);
+    return rows.map((row) => ({ id: row.id, ...(row.queue === JOB ? JSON.parse(String(row.body)) : messageIn(row)) }));
   }
 
   async delete(id: string): Promise<void> {
-    await this.dialect.query(`delete from ${this.#table} where id = ${id}`);
+    await this.#dialect.query(`delete from ${this.#table} where id = ${id}`);
   }
 
   /** Keeps the order of the sends, even if a schema is asynchronous. */
@@ -84,22 +86,20 @@ export class TestOutbox {
     await sending;
   };
 
-  #add({ target, message: { cohort, ...message } }: Addressed, timer?: Stored["timer"]): Promise<unknown> {
-    const columns = columnsOf(target, message as MessageInput);
-    const extra = (cohort || timer) && { [KIT]: { cohort, timer } };
-    return this.#insert({ ...columns, options: JSON.stringify({ ...JSON.parse(String(columns.options)), ...extra }) });
+  #add({ target, message }: Addressed, timer?: Stored["timer"]): Promise<unknown> {
+    const { cohort: _, at: __, ...plain } = message;
+    checkMessage({ target, message: plain });
+    return this.#insert(JOB, { target, message, timer });
   }
 
-  #insert({ queue, exchange, key, body, options, bytes }: Partial<Columns>): Promise<unknown> {
-    const { query, literal, toBytes } = this.dialect;
-    const text = (value?: string | null): string => (typeof value === "string" ? literal(value) : "null");
-    const values = [...[queue, exchange, key, body, options].map(text), toBytes(text(bytes))];
-    return query(`insert into ${this.#table} (queue, exchange, routing_key, body, options, bytes) values (${values})`);
+  #insert(queue: string, body: unknown): Promise<unknown> {
+    const { query, literal } = this.#dialect;
+    return query(`insert into ${this.#table} (queue, body) values ('${queue}', ${literal(JSON.stringify(body))})`);
   }
 
   /** Some ORMs convert other types than text, and names with several words. */
   async #select(condition: string): Promise<readonly Row[]> {
-    const { query, fromBytes, isOwn } = this.dialect;
+    const { query, fromBytes, isOwn } = this.#dialect;
     const rows = await query(
       `select concat(id) as id, queue, exchange, routing_key as route, body, ${fromBytes} as bytes, nullif(concat(options), '') as options
        from ${this.#table} job where ${condition} and ${isOwn} order by job.id`,
@@ -109,3 +109,22 @@ export class TestOutbox {
 }
 
 export const queueOf = ({ target }: Addressed): string | undefined => ("queue" in target ? target.queue : undefined);
+
+/** A statement after the function's end might follow the test's ROLLBACK, and commit. */
+async function guarded(collector: Collector, run: Run, ...[statement, values]: Parameters<Run>): Promise<unknown> {
+  collector.refuseAfterEnd();
+  const text = String(Object(statement).sql ?? statement);
+  if (isCommit(text) || ["commit", "rollback"].includes(kindOf(text)))
+    throw new Error("a transaction's function must not begin or end a transaction: use a savepoint to nest");
+  // A savepoint can't have an isolation level of its own.
+  return /^\s*set transaction isolation level [\w ,]+;?$/i.test(text) ? { rows: [] } : run(statement, values);
+}
+
+export function dueAtMsOf({ at, inSeconds = 0, cron, timeZone = "UTC" }: Omit<TimerInput, "message">): number {
+  if (cron === undefined) return at === undefined ? Date.now() + inSeconds * 1_000 : new Date(at).getTime();
+  const expression = plainCron(cron);
+  if (typeof expression !== "string") throw new TypeError(`cron ${expression.fault}`);
+  const first = firstOccurrence({ expression, timeZone }, Date.now(), "");
+  if (typeof first !== "number") throw new TypeError(first.detail);
+  return first;
+}

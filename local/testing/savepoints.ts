@@ -10,7 +10,8 @@ import type { Dialect } from "./dialects.ts";
 import { TestOutbox } from "./outbox.ts";
 
 interface Scope {
-  readonly outer?: Scope;
+  /** Set once it has ended: the scope that takes the late calls of its code. */
+  heir?: Scope;
   /** The end of the last savepoint that has begun directly inside it. */
   last: Promise<unknown>;
 }
@@ -18,13 +19,9 @@ interface Scope {
 /** Less than the time that Jest and Vitest give a test. */
 const PATIENCE_MS = 4_000;
 
-const scopes = new AsyncLocalStorage<Scope>();
-
 export class Savepoints {
   readonly #dialect: () => Dialect;
-  readonly #root: Scope = { last: Promise.resolve() };
-  /** Those of its savepoints that are open. */
-  readonly #scopes = new WeakSet<Scope>();
+  readonly #scopes = new AsyncLocalStorage<Scope>({ defaultValue: { last: Promise.resolve() } });
   #ended = 0;
 
   constructor(dialect: () => Dialect) {
@@ -33,19 +30,17 @@ export class Savepoints {
 
   async run<R>(work: (outbox: TestOutbox) => Promise<R>): Promise<R> {
     const dialect = this.#dialect();
-    let outer = scopes.getStore();
-    while (outer !== undefined && !this.#scopes.has(outer)) outer = outer.outer;
-    const parent = outer ?? this.#root;
+    let parent = this.#scopes.getStore() as Scope;
+    while (parent.heir !== undefined) parent = parent.heir;
     const earlier = parent.last;
     const { promise, resolve } = Promise.withResolvers<void>();
     parent.last = Promise.all([earlier, promise]);
-    const scope: Scope = { outer: parent, last: Promise.resolve() };
+    const scope: Scope = { last: Promise.resolve() };
     try {
       await this.#waitFor(earlier);
-      this.#scopes.add(scope);
-      return await scopes.run(scope, inSavepoint<R>, dialect, work);
+      return await this.#scopes.run(scope, inSavepoint<R>, dialect, work);
     } finally {
-      this.#scopes.delete(scope);
+      scope.heir = parent;
       this.#ended++;
       resolve();
     }
@@ -68,17 +63,21 @@ export class Savepoints {
 async function inSavepoint<R>(dialect: Dialect, work: (outbox: TestOutbox) => Promise<R>): Promise<R> {
   const { query } = dialect;
   const name = `savepoint cairn_${randomUUID().slice(0, 8)}`;
-  await dialect.begin(name).catch((cause) => {
-    const advice = "run BEGIN on its connection first, and await all calls before the ROLLBACK";
-    throw new Error(`the test's transaction is not open, or has failed (${messageOf(cause)}): ${advice}`, { cause });
-  });
+  // Outside a transaction, MySQL accepts a savepoint, and forgets it at once.
+  for (const text of [name, `release ${name}`, name]) await query(text).catch(explain);
   try {
     const result = await work(new TestOutbox(dialect, await dialect.findOutbox()));
-    await query(`release ${name}`);
+    await query(`release ${name}`).catch(explain);
     return result;
   } catch (error) {
     // The first error says more than that of a transaction which has ended.
     await query(`rollback to ${name}`).catch(() => {});
     throw error;
   }
+}
+
+function explain(cause: unknown): never {
+  const advice =
+    "run BEGIN on its connection first, and await all calls before the ROLLBACK. Let nothing commit it, as CREATE and TRUNCATE do on MySQL";
+  throw new Error(`the test's transaction is not open, or has failed (${messageOf(cause)}): ${advice}`, { cause });
 }

@@ -1,6 +1,8 @@
 /** The `cairn` and the `db` of a test. Queues and sends are the real ones, but their calls and consumers end here. */
 import { Cairn } from "../../client/src/cairn.ts";
-import { type BatchOptions, type Consumer, checkHandler, singly } from "../../client/src/consuming/consumer.ts";
+import type { BatchOptions, Consumer } from "../../client/src/consuming/consumer.ts";
+import { checkHandler, checkOptions, singly } from "../../client/src/consuming/consumer.ts";
+import { Controls } from "../../client/src/consuming/controls.ts";
 import { asStep } from "../../client/src/db/long-jobs.ts";
 import type { Message } from "../../client/src/message.ts";
 import { refuseInTransaction, watchCalls } from "../../client/src/open-transaction.ts";
@@ -19,9 +21,9 @@ export function standIns(savepoints: Savepoints, jobs: TestJobs): { readonly cai
   const { connection } = cairn;
   const newQueue = cairn.queue.bind(cairn);
 
-  const register = (source: string | Queue, options: BatchOptions | undefined, run: Registered["run"]): Consumer => {
+  const register = (source: string | Queue, options: BatchOptions = {}, run: Registered["run"]): Consumer => {
     const queue = typeof source === "string" ? newQueue(source) : source;
-    const handler = { queue, run, batchSize: Number(options?.batchSize ?? 100) };
+    const handler = { queue, run, batchSize: new Controls(options).fitting(checkOptions(options).batchSize) };
     const { promise: done, resolve } = Promise.withResolvers<void>();
     const stop = async (): Promise<void> => {
       if (jobs.handlers.get(queue.name) === handler) jobs.handlers.delete(queue.name);
@@ -29,7 +31,7 @@ export function standIns(savepoints: Savepoints, jobs: TestJobs): { readonly cai
     };
     jobs.handlers.set(queue.name, handler);
     connection.parts.consumers.add({ stop });
-    options?.signal?.addEventListener("abort", stop);
+    options.signal?.addEventListener("abort", stop);
     return { done, stop, setConcurrency() {}, [Symbol.asyncDispose]: stop } as unknown as Consumer;
   };
   const transact = <R>(work: (tx: unknown) => R | Promise<R>): Promise<R> =>
@@ -38,12 +40,11 @@ export function standIns(savepoints: Savepoints, jobs: TestJobs): { readonly cai
     throw leftOut(call);
   };
 
-  connection.call = (method, path, options) => answer(savepoints, method, path, options?.body) as Promise<never>;
+  connection.call = (method, path, given) => answer(savepoints, method, path, Object(given?.body)) as Promise<never>;
   Object.assign(cairn, {
     console: () => refusing("the console"),
     queue(...given: Parameters<typeof newQueue>) {
       const queue = newQueue(...given);
-      if (queue.schema !== undefined) jobs.queues.set(queue.name, queue);
       const consumeBatch = (handler: Handler<readonly Message[]>, options?: BatchOptions): Consumer =>
         register(queue, options, (messages, call) => call(() => handler([...messages])));
       return Object.assign(queue, { consumeBatch, deliveries: refusing("deliveries()") });

@@ -8,7 +8,7 @@ export interface SentJob<T = unknown> {
   readonly queue?: string;
   readonly exchange?: string;
   readonly routingKey?: string;
-  /** As its handler gets it. */
+  /** As its handler gets it. A schema applies if the queue has a handler, or is given to `sentJobs`. */
   readonly body: T;
   /** Those of its send, such as `key` and `delaySeconds`. `cohort` is the cohort's id. */
   readonly options: Omit<SendAtOptions, "cohort"> & { readonly cohort?: string };

@@ -3,7 +3,7 @@ import { PGlite } from "@electric-sql/pglite";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/mysql2";
 import knex from "knex";
-import { afterAll, beforeAll, describe, expect, onTestFinished } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
 import { tables as mysqlTables } from "../../../client/src/mysql.ts";
 import { tables } from "../../../client/src/postgres.ts";
@@ -97,6 +97,17 @@ describe.each(flavours)("%s", (flavour) => {
       expect((await connection.query("select 1 from orders union select 1 from own.cairn_outbox"))[0]).toEqual([]);
     }),
   );
+
+  it("leaves out the rows that another database has in a shared schema", async () => {
+    const connection = await mysql.pool.getConnection();
+    onTestFinished(() => connection.rollback().then(() => connection.release()));
+    await connection.beginTransaction();
+    await connection.query("insert into own.cairn_outbox (queue, body, origin) values ('mails', '1', 'development')");
+    await connection.query("insert into own.cairn_outbox (queue, body) values ('mails', '2')");
+
+    expect(await testCairn(connection, { schema: "own" }).sentJobs()).toMatchObject([{ body: 2 }]);
+    expect(await testCairn(connection, { schema: "without_outbox" }).sentJobs()).toEqual([]);
+  });
 
   describe("knex", () =>
     kitSuite((test) => {

@@ -3,6 +3,7 @@ import knex from "knex";
 import pg from "pg";
 import { beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { fromKnex } from "../../../client/src/databases/postgres/adapters/knex.ts";
+import { outsideTransaction } from "../../../client/src/index.ts";
 import { outboxOf, tables } from "../../../client/src/postgres.ts";
 import { openCairn } from "../../../local/index.ts";
 import { testCairn } from "../../../local/testing/index.ts";
@@ -62,14 +63,14 @@ it("one cairn serves many tests, which may change their role", async () => {
   }
 });
 
-it("a transaction may choose its isolation level", async () => {
+it("an inner transaction leaves the timers of the outer one", async () => {
   const { db, sentJobs } = testCairn(await begin());
   await db.transaction(async (tx) => {
-    await tx.query("set transaction isolation level serializable");
-    await tx.send("mails", 1);
+    await tx.schedule("mails", "outer", 1, { inSeconds: 1 });
+    await outsideTransaction(() => db.transaction((inner) => inner.schedule("mails", "inner", 2, { inSeconds: 1 })));
   });
 
-  expect(await sentJobs()).toHaveLength(1);
+  expect(await sentJobs()).toMatchObject([{ body: 2 }, { body: 1 }]);
 });
 
 describe("a mistake gets an error that says what to write:", () => {
@@ -145,6 +146,23 @@ describe("a mistake gets an error that says what to write:", () => {
     await mails.send(1);
     await expect(runJobs()).rejects.toThrow("use db.consumeLong()");
     await expect(runJobs({ limit: 0 })).rejects.toThrow("limit must be an integer from 1");
+  });
+
+  it("what the real service or a real consumer refuses", async () => {
+    const { cairn, db } = testCairn(await begin());
+    const mails = await cairn.queue("mails").declare({ maxDeliveries: Infinity, rateLimit: null, paused: undefined });
+
+    await expect(mails.declare({ maxRetries: 1 } as never)).rejects.toThrow("maxRetries is not a known field");
+    await expect(db.transaction((tx) => tx.schedule(mails, "a", 1, { cron: "61 * * * *" }))).rejects.toThrow("cron");
+    expect(() => mails.consume(() => {}, { retries: 1 } as never)).toThrow("a consumer has no option");
+    expect(() => db.consume(mails, () => {}, { maxDeliveries: 0 })).toThrow("maxDeliveries must be");
+    expect(() => db.consumeBatch(mails, () => {}, { batchSize: 0 })).toThrow("batchSize must be");
+  });
+
+  it("a commit through the client", async () => {
+    const { db } = testCairn(await begin());
+
+    await expect(db.transaction((tx) => tx.client.query("commit"))).rejects.toThrow("Let nothing commit it");
   });
 
   it("openCairn on a test's transaction", async () => {

@@ -4,6 +4,8 @@ import pg from "pg";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
+import { runService } from "../../../local/service.ts";
+import { inMemory } from "../../../local/storage/memory.ts";
 import { emptyCairn } from "../../../local/testing/index.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { open, serviceFor, WAYS } from "../embedded/opening.ts";
@@ -55,6 +57,21 @@ describe.each(WAYS)("%s", (way) => {
     expect(errors.map(String)).toEqual(Array(3).fill("Error: bad"));
   });
 
+  it("emptyCairn deletes the rows of the outbox that no queue takes", async () => {
+    const pool = await newPool();
+    const { cairn, db } = await open(pool, await serviceFor(way));
+    const full = await cairn.queue("full").declare({ maxMessages: 1 });
+    await pool.query(
+      `insert into cairn.cairn_outbox (queue, body)
+       select unnest(array['full', 'missing', 'no name']), '0' from generate_series(1, 15)`,
+    );
+
+    await emptyCairn(cairn, db);
+
+    expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 0 });
+    expect(await full.stats()).toMatchObject({ available: 0 });
+  });
+
   it("sends need no timer, and background work outlives the fake ones", async () => {
     const pool = await newPool();
     const { cairn, db, jobs, bodies } = await open(pool, await serviceFor(way));
@@ -84,6 +101,29 @@ it.each([
 
   await expect(emptyCairn(cairn)).rejects.toThrow("this store may not be for tests");
   expect(await bodies()).toEqual(["kept"]);
+});
+
+it("emptyCairn refuses a store that lasts, and doesn't note its environment, as on a disk or in DynamoDB", async () => {
+  vi.stubEnv("NODE_ENV", "test");
+  const storage = await inMemory(Date.now);
+  const service = await runService({ ...storage, isTemporary: false }, { port: 0, log() {} });
+  onTestFinished(() => service.stop().finally(storage.close));
+
+  await expect(emptyCairn(new Cairn({ url: service.url }))).rejects.toThrow("this store may not be for tests");
+});
+
+it("emptyCairn also removes what a handler sends to a queue that is empty already", async () => {
+  const { cairn, db, jobs, bodies } = await open(await newPool());
+  const call = cairn.connection.call.bind(cairn.connection);
+  vi.spyOn(cairn.connection, "call").mockImplementationOnce(async (...given) => {
+    const answer = await call(...given);
+    await jobs.send("follower");
+    return answer;
+  });
+
+  await emptyCairn(cairn, db);
+
+  expect(await bodies()).toEqual([]);
 });
 
 it("emptyCairn takes a store in memory in any environment, with a pushed queue", async () => {

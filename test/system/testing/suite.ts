@@ -143,6 +143,19 @@ export function kitSuite(inTransaction: InTransaction): void {
     expect((await runJobs()).at(-1)).toMatchObject({ body: "all", value: { total: 3, done: 3, failed: 0 } });
   });
 
+  test("keeps the application's statements from ending the test's transaction, or outliving their own", async (kit) => {
+    const { db, add, items } = kit;
+    await db.transaction((tx) => add(tx.client, "tea"));
+
+    for (const text of ["commit", "rollback", "begin"])
+      await expect(db.transaction((tx) => tx.query(text))).rejects.toThrow("use a savepoint to nest");
+    const ended = await db.transaction((tx) => tx);
+    await expect(ended.query("delete from orders")).rejects.toThrow("the transaction has ended");
+    await db.transaction((tx) => tx.query("set transaction isolation level serializable"));
+
+    expect(await items()).toEqual(["tea"]);
+  });
+
   test("lets concurrent transactions take turns", async ({ db, add, items, bodies }) => {
     const sell = (item: string) =>
       db.transaction(async (tx) => {
