@@ -58,8 +58,7 @@ export class TestOutbox {
       await this.cancelTimer(queue, key);
       if ("cancel" in change) continue;
       const { message, ...when } = change;
-      // Throws if the cron is invalid.
-      dueAtMsOf(when);
+      dueAtMsOf(when); // Throws if the cron is invalid.
       await this.#add({ target: { queue }, message }, { key, ...when });
     }
   }
@@ -72,7 +71,8 @@ export class TestOutbox {
 
   async read(): Promise<readonly Stored[]> {
     const rows = await this.#select(`coalesce(queue, '') <> '${MARK}'`);
-    return rows.map((row) => ({ id: row.id, ...(row.queue === JOB ? JSON.parse(String(row.body)) : messageIn(row)) }));
+    const parse = (json: string): Omit<Stored, "id"> => JSON.parse(json, (_, value) => value ?? undefined);
+    return rows.map((row) => ({ id: row.id, ...(row.queue === JOB ? parse(String(row.body)) : messageIn(row)) }));
   }
 
   async delete(id: string): Promise<void> {

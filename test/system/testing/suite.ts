@@ -59,7 +59,7 @@ export function kitSuite(inTransaction: InTransaction): void {
         .send(mails, "undone")
         .then(() => Promise.reject(new Error("no"))),
     ).catch(ignore);
-    await db.within(own).send(mails, "within", { delaySeconds: 60 });
+    await db.within(own).send(mails, "within", { delaySeconds: 60, ttlSeconds: Infinity });
     await mails.send(new Uint8Array(100).fill(255), { at });
     await mails.schedule("moved", 2, { cron: "@daily" });
     await cairn.transaction((tx) => tx.publish("events", "paid", 3));
