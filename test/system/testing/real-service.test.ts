@@ -115,15 +115,16 @@ it("emptyCairn refuses a store that lasts, and doesn't note its environment, as 
 it("emptyCairn also removes what a handler sends to a queue that is empty already", async () => {
   const { cairn, db, jobs, bodies } = await open(await newPool());
   const call = cairn.connection.call.bind(cairn.connection);
-  vi.spyOn(cairn.connection, "call").mockImplementationOnce(async (...given) => {
+  const followers = ["follower"];
+  vi.spyOn(cairn.connection, "call").mockImplementation(async (...given) => {
     const answer = await call(...given);
-    await jobs.send("follower");
+    if (given[1] === "/store/empty" && followers.length > 0) await jobs.send(followers.pop());
     return answer;
   });
 
   await emptyCairn(cairn, db);
 
-  expect(await bodies()).toEqual([]);
+  expect([followers, await bodies()]).toEqual([[], []]);
 });
 
 it("emptyCairn takes a store in memory in any environment, with a pushed queue", async () => {
