@@ -59,7 +59,7 @@ export function kitSuite(inTransaction: InTransaction): void {
         .send(mails, "undone")
         .then(() => Promise.reject(new Error("no"))),
     ).catch(ignore);
-    await db.within(own).send(mails, "within", { delaySeconds: 60 });
+    await db.within(own).send(mails, "within", { delaySeconds: 60, ttlSeconds: Infinity });
     await mails.send(new Uint8Array(100).fill(255), { at });
     await mails.schedule("moved", 2, { cron: "@daily" });
     await cairn.transaction((tx) => tx.publish("events", "paid", 3));
@@ -141,6 +141,19 @@ export function kitSuite(inTransaction: InTransaction): void {
     await db.transaction(async (tx) => tx.send("parts", 2, { cohort: await tx.beginCohort("reports", "all") }));
 
     expect((await runJobs()).at(-1)).toMatchObject({ body: "all", value: { total: 3, done: 3, failed: 0 } });
+  });
+
+  test("keeps the application's statements from ending the test's transaction, or outliving their own", async (kit) => {
+    const { db, add, items } = kit;
+    await db.transaction((tx) => add(tx.client, "tea"));
+
+    for (const text of ["commit", "rollback", "begin"])
+      await expect(db.transaction((tx) => tx.query(text))).rejects.toThrow("use a savepoint to nest");
+    const ended = await db.transaction((tx) => tx);
+    await expect(ended.query("delete from orders")).rejects.toThrow("the transaction has ended");
+    await db.transaction((tx) => tx.query("set transaction isolation level serializable"));
+
+    expect(await items()).toEqual(["tea"]);
   });
 
   test("lets concurrent transactions take turns", async ({ db, add, items, bodies }) => {
