@@ -34,6 +34,7 @@ class Running(NamedTuple):
     lease_seconds: int
     # All processes of a machine have the same monotonic clock.
     deadline: float
+    may_finish: bool
     # When the attempt has begun in the job's row, and the earlier errors.
     row: Any
 
@@ -119,12 +120,11 @@ class _SoleConsumer(Consumer):
     def _call(self, step: Callable[..., Any], *args: Any) -> Any:
         [attempt] = self._running()
         lease, row, deadline = attempt.lease, attempt.row, attempt.lease.deadline
+        queue, lease_seconds = self._handling.queue, self._handling.lease_seconds
         app = [one._service for one in self._link.apps].index(self._context.service)
         began = row and (row._began_at, row._errors)
         self._in_handler = attempt
-        self._link.send(
-            Running(app, self._handling.queue, lease.delivery, self._handling.lease_seconds, deadline, began)
-        )
+        self._link.send(Running(app, queue, lease.delivery, lease_seconds, deadline, attempt.may_finish, began))
         try:
             return step(*args)
         finally:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from . import _worker
 from ._app import App
 from ._attempt import Attempt, Context, State
 from ._errors import Interrupted, log
@@ -24,9 +25,8 @@ from ._finished import FinishedJobs
 from ._health import Health
 from ._job import Lease
 from ._leases import renew
-from ._pulse import _FRESH_SECONDS
+from ._pulse import _FRESH_SECONDS, WARNING
 from ._supervised import GRACE_SECONDS, Running, addresses_of, run_process
-from ._worker import _signals
 
 _LONGEST_PAUSE_SECONDS = 30
 
@@ -38,13 +38,13 @@ def supervise(
     if count < 1 or not hasattr(os, "killpg"):
         raise ValueError("--processes needs a number from 1, and a system with process groups, such as Linux")
     log.info("the worker has --processes %d, and runs one job at a time in each", count)
-    with _signals() as stop:
+    with _worker._signals() as stop:
         keepers = [_Keeper(work, apps, drain_seconds, stop) for _ in range(count)]
         for keeper in keepers:
             keeper.start()
         while not stop.wait(1):
             problems = [one.problem if time.monotonic() < one.frozen_at else "it is frozen" for one in keepers]
-            report(max(problems) if all(problems) else "")
+            report(max(one if all(problems) or one.startswith(WARNING) else "" for one in problems))
             if all(one.has_failed_first for one in keepers):
                 stop.set()
         report(None)
@@ -61,7 +61,7 @@ class _Keeper(threading.Thread):
         super().__init__(name="cairn-process")
         self._work = work
         self._apps = apps
-        self._drain_seconds = math.inf if drain_seconds is None else drain_seconds
+        self._drain_seconds = drain_seconds
         self._stopping = stop
         self._has_reported = self.has_failed_first = False
         self.problem, self.frozen_at = "it is starting", math.inf
@@ -104,15 +104,18 @@ class _Keeper(threading.Thread):
 
     def _watch(self, process: Any, pipe: Any) -> None:
         """Returns when the process has ended, or must be killed."""
-        told, drained_at = None, None
+        told, is_draining = None, False
+        seconds = _worker.DRAIN_SECONDS if self._drain_seconds is None else self._drain_seconds
         while process.exitcode is None:
             # The time is read before the pipe, so no handler that has returned in time counts as overdue.
             now = time.monotonic()
             self._read(pipe)
-            if self._stopping.is_set() and drained_at is None:
-                drained_at = now + self._drain_seconds + GRACE_SECONDS
+            # The drain's time begins with the signal. By default, it doesn't pass while a handler may finish.
+            if not is_draining or (self._drain_seconds is None and self._job and self._job.may_finish):
+                drained_at = now + seconds + GRACE_SECONDS
+            if not is_draining and (is_draining := self._stopping.is_set()):
                 process.terminate()
-            if now > min(self._job.deadline if self._job else math.inf, drained_at or math.inf) + GRACE_SECONDS:
+            if now > min(self._job.deadline if self._job else math.inf, drained_at) + GRACE_SECONDS:
                 return
             if (addresses := addresses_of(self._apps)) != told:
                 with suppress(OSError):

@@ -53,6 +53,9 @@ JOBS = """
         do(what)
         await asyncio.sleep(600)
 
+    task(strict.__wrapped__, name="guarded")
+    cairn._worker.DRAIN_SECONDS = cairn._attempt._OPEN_SECONDS = 0
+
     app.queue("mails").handler(transaction=False, lease_seconds=600)(lambda job: do(job.body))
     if os.path.exists("broken") and multiprocessing.parent_process():
         sys.exit("the application is broken")
@@ -174,6 +177,32 @@ def test_a_frozen_handler_keeps_its_lease_and_returns_after_the_drain(stage, ser
     assert worker.wait() == 0
     assert [(job.state, job.attempts) for job in (frozen, slow)] == [("waiting", 0), ("done", 1)]
     until_gone(*pids_of(worker, "program"))
+
+
+@pytest.mark.nightly
+def test_by_default_a_drain_ends_a_frozen_transaction_and_lets_other_handlers_finish(stage, service):
+    slow = send(service, "plain", "wait")
+    worker = start(stage, "2")
+    worker.until_said("wait in")
+    frozen = send(service, "guarded", "freeze")
+    worker.until_said("program in")
+    worker.signal()
+    until(lambda: frozen.state == "waiting")
+    assert (slow.state, frozen.attempts, stage.db.items()) == ("leased", 0, [])
+    (stage.folder / "go").touch()
+    assert (worker.wait(), slow.state, slow.attempts) == (0, "done", 1)
+
+
+@pytest.mark.nightly
+def test_the_check_shows_the_warning_of_one_process_among_healthy_ones(stage, service):
+    send(service, "guarded", "wait")
+    start(stage, "2").until_said("wait in")
+    service.until_ended(send(service, "plain", "tea"))
+    # The report from before the other process had started must not count.
+    [path] = stage.folder.glob("cairn-worker-pulse-*")
+    written_at = path.stat().st_mtime_ns
+    until(lambda: path.stat().st_mtime_ns > written_at)
+    until(lambda: "has kept its transaction open" in path.read_text())
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, a frozen process outlives its supervisor")
