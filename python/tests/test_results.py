@@ -215,6 +215,24 @@ def test_only_one_of_several_senders_gets_an_id(stage):
     assert stage.db.query(f"select count(*) from {stage._prefix}cairn_outbox") == [(10,)]
 
 
+@on("sqlalchemy on mariadb", MYSQL)
+def test_a_send_that_has_not_committed_holds_up_neither_a_worker_nor_another_sender(
+    stage, service, monkeypatch, caplog
+):
+    pick = define(stage, tasks_of(stage), stage.lib.write)
+    pick.send_now("tea")
+    stage.relay()
+    # The next attempt deletes expired rows, and so locks the oldest of the others.
+    pick.send_now("rice")
+    monkeypatch.setattr(_results, "_attempts", itertools.count())
+    with stage.lib.begin() as tx:
+        pick.send(tx, "milk")
+        stage.work()
+        service.until_ended("default")
+        pick.send_now("sugar")
+    assert (stage.db.items(), len(stage.outbox()), "cannot delete" in caplog.text) == (["tea"], 3, False)
+
+
 @on("psycopg", "sqlalchemy on mariadb")
 def test_a_cancel_that_would_leave_a_group_waiting_is_refused(stage, monkeypatch):
     app, pick, now = stage.app, define(stage, tasks_of(stage), stage.lib.write), _results._now
