@@ -9,6 +9,9 @@ from functools import partial
 from types import FunctionType, ModuleType
 from typing import Any
 
+# Each job with a last step pays for the search, which may lead into a large cache.
+_MOST_OBJECTS = 100_000
+
 
 def watch_contents(*values: Any) -> Callable[[], bool]:
     """Returns a function that says whether these values still hold the same objects."""
@@ -17,23 +20,26 @@ def watch_contents(*values: Any) -> Callable[[], bool]:
 
 
 def _contents_of(values: tuple[Any, ...]) -> list[Any]:
-    """It enters neither globals nor private attributes, which lead to pools and caches that other threads change."""
+    """It enters neither globals nor private attributes, which lead to pools and caches that other threads change.
+    If it can't see all the rest, it returns a new object, so the values count as changed."""
     found, pending, seen = [], list(values), set()
-    while pending:
+    while pending and len(found) < _MOST_OBJECTS:
         found.append(one := pending.pop())
         # `isinstance` would evaluate a lazy object.
         kind = type(one)
         if kind in (str, int, float) or id(one) in seen or issubclass(kind, (type, ModuleType)):
             continue
         seen.add(id(one))
-        if issubclass(kind, Iterator):
-            # It doesn't show how far it has come, so it always counts as changed.
-            found.append(object())
+        if issubclass(kind, (dict, list, set, tuple, partial)):
+            pending += (*gc.get_referents(one), *(dict.keys(one) if issubclass(kind, dict) else ()))
+        # An iterator doesn't show how far it has come, nor does an array, a DataFrame or a proxy show its items.
+        elif issubclass(kind, Iterator) or hasattr(kind, "__setitem__"):
+            return [object()]
         elif kind is FunctionType:
             pending += (one.__closure__, one.__defaults__, one.__kwdefaults__)
-        elif kind.__dictoffset__ and not issubclass(kind, (dict, list, set, tuple, partial)):
+        elif kind.__dictoffset__:
             for name, value in list(vars(one).items()):
                 (found if name.startswith("_") else pending).append(value)
         else:
             pending += gc.get_referents(one)
-    return found
+    return [object()] if pending else found

@@ -10,6 +10,7 @@ from support.server import refusal
 from support.stage import LIBRARIES, on
 
 import cairn
+from cairn._contents import watch_contents
 
 
 def records(stage):
@@ -270,12 +271,13 @@ def test_a_last_step_that_fails_for_good_costs_an_attempt(stage, service, clock,
 
 
 def test_a_last_step_waits_until_the_database_is_back(new_stage, service, clock, monkeypatch):
-    stage = new_stage("psycopg-url", has_gate=True)
+    # A step that has not begun can't have used up an iterator.
+    stage, rows = new_stage("psycopg-url", has_gate=True), iter("ab")
     # The database returns when the worker says that the step has failed.
     monkeypatch.setattr(
         cairn.log, "info", lambda text, *_: "last step" in text and setattr(stage.gate, "is_open", True)
     )
-    job, runs = run_steps(stage, service, [], lambda job: stage.gate.go_down() or failing_step)
+    job, runs = run_steps(stage, service, [], lambda job: stage.gate.go_down() or (lambda tx, _=rows: failing_step(tx)))
     assert (job.state, runs, stage.db.items()) == ("done", [1], ["stored"])
 
 
@@ -296,6 +298,39 @@ def test_a_last_step_that_has_changed_what_its_handler_holds_is_not_repeated_alo
     _, runs = run_steps(stage, service, [DEADLOCK], make_step)
     assert stage.db.items() == ["2 2" if what == "object" else "2 0", "stored"]
     assert runs == ([1] if what == "nothing" else [1, 2])
+
+
+class Frame:
+    """Like a DataFrame, it keeps its items in a private attribute."""
+
+    def __init__(self):
+        self._columns = {}
+
+    def __setitem__(self, name, column):
+        self._columns[name] = column
+
+
+class Unbound(Frame):
+    """Like a proxy, which passes on every operation, and has no target."""
+
+    __dict__ = property(lambda self: 1 / 0)
+
+
+@pytest.mark.parametrize(
+    ("value", "change"),
+    [
+        (bytearray(1), lambda value: value.append(1)),
+        (Frame(), lambda value: value.__setitem__("price", 2)),
+        ({"name": "tea"}, lambda value: value.update(title=value.pop("name"))),
+        (Unbound.__new__(Unbound), id),
+        ([None] * 200_000, id),
+    ],
+    ids=["buffer", "frame", "key", "proxy", "large"],
+)
+def test_a_value_counts_as_changed_if_it_may_hide_a_change(value, change):
+    is_unchanged = watch_contents(lambda: value)
+    change(value)
+    assert not is_unchanged()
 
 
 def test_repeats_an_accept_that_has_failed(stage, service):
