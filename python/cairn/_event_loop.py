@@ -83,7 +83,8 @@ def _watch(loop: asyncio.AbstractEventLoop, thread_id: int) -> None:
     while True:
         beat: Future[None] = Future()
         loop.call_soon_threadsafe(loop.call_later, _BEAT_SECONDS, beat.set_result, None)
-        if wait([beat], _BLOCKED_SECONDS).not_done:
+        # A time in which the whole process has stood still, as in a suspension, counts as one wait.
+        if all(wait([beat], 1).not_done for _ in range(_BLOCKED_SECONDS)):
             # Before Python 3.12, a task doesn't show its context, so all jobs count as victims.
             blockers.append(getattr(asyncio.current_task(loop), "get_context", Context)().get(running_job))
             log.error("%s\n%s", BLOCKED, "".join(traceback.format_stack(sys._current_frames()[thread_id])).rstrip())

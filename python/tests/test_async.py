@@ -6,6 +6,7 @@ import contextvars
 import math
 import sys
 import threading
+from types import SimpleNamespace
 
 import pytest
 from support import need, until
@@ -180,6 +181,27 @@ def test_a_blocked_loop_is_logged_fails_the_check_and_costs_its_victims_no_attem
     # Before Python 3.12, the worker can't tell the culprit from its victims.
     assert (victim.state, culprit.state) == ("done", "failed" if sys.version_info >= (3, 12) else "done")
     until(lambda: clock.advance(0.1) or problems[-1] == "")
+
+
+def test_a_process_that_was_suspended_reports_no_blocked_loop(monkeypatch, caplog):
+    beats, loop = [], SimpleNamespace(call_later=None, call_soon_threadsafe=lambda *_: None)
+
+    # After a suspension, the wait that has spanned it ends first, and the loop then catches up.
+    def wait(waiting, seconds):
+        if beats and waiting != beats:
+            raise SystemExit
+        if beats:
+            beats[0].set_result(None)
+        beats[:] = waiting
+        return concurrent.futures.wait(waiting, 0)
+
+    real = _event_loop.wait
+    me = threading.get_ident()
+    monkeypatch.setattr(_event_loop, "wait", lambda *args: (wait if threading.get_ident() == me else real)(*args))
+    monkeypatch.setattr(_event_loop, "blockers", [])
+    with pytest.raises(SystemExit):
+        _event_loop._watch(loop, me)
+    assert (caplog.text, _event_loop.blockers) == ("", [])
 
 
 @on("psycopg", "django", *ASYNC_SESSIONS)
