@@ -22,7 +22,7 @@ def watch_contents(*values: Any) -> Callable[[], bool]:
 def _contents_of(values: tuple[Any, ...]) -> list[Any]:
     """It enters neither globals nor private attributes, which lead to pools and caches that other threads change.
     If it can't see all the rest, it returns a new object, so the values count as changed."""
-    found, pending, seen = [], list(values), set()
+    found, pending, seen = list[Any](), list(values), set()
     while pending and len(found) < _MOST_OBJECTS:
         found.append(one := pending.pop())
         # `isinstance` would evaluate a lazy object.
