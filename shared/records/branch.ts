@@ -35,6 +35,8 @@ export const writeBranch = (before: Branch, after: Branch): Write =>
 
 export const deleteBranch = (before: Branch): Write => remove(branchKey(before.xid), ...unchangedSince(before));
 
+export const isPrepared = (item: Item): boolean => item.op === "prepared";
+
 export const branchItem = (branch: Branch): Item => {
   const ops = branch.operations.map(operationValue);
   return {

@@ -20,6 +20,13 @@ export const branches: readonly Bug[] = [
     replace: "{ ...writeBranch(stored, undone), require: [] }",
   },
   {
+    name: "remembered-lease-unchecked",
+    rule: "A prepare from a remembered batch requires its lease, because a failover can repeat a version.",
+    file: "shared/broker/dtx/work/accept.ts",
+    find: "[...write.require, hasSameLeases(batch)]",
+    replace: "write.require",
+  },
+  {
     name: "forget-prepared",
     guarantee: 13,
     rule: "Only a branch that an operator has decided can be forgotten.",
