@@ -54,9 +54,9 @@ class Process extends TickingWakeUps {
     return !this.isBehindPooler;
   }
 
-  protected notifyOthers(queue: string, cause: WakeCause): void {
+  protected notifyOthers(queue: string, cause: WakeCause, messages?: number): void {
     this.notified.push(cause);
-    if (this.other?.isNotified) this.other.hear(queue, cause);
+    if (this.other?.isNotified) this.other.hear(queue, cause, messages);
   }
 
   call(remainingMs = () => 30_000) {
@@ -212,6 +212,33 @@ describe("idle consumers", () => {
       expect(await msUntil(one.consume(queue))).toBeLessThan(AT_ONCE_MS);
     }),
   );
+
+  it(
+    "go on resting after a lone message, and still find one whose wake-up was lost",
+    simulated(async (one, other, queue) => {
+      const first = one.consume(queue);
+      await settle();
+      await other.send(queue, "a");
+      await first;
+      one.trips.clear();
+      const second = one.consume(queue);
+      await sleep(500);
+      expect(one.trips.size).toBe(0);
+      await put(other.call(), queue, ["b"]);
+      expect(await msUntil(second)).toBeLessThan(AT_TICK_MS);
+    }),
+  );
+
+  for (const pauseMs of [0, 1, 2, 3, 4, 6, 10])
+    it(
+      `get a second message at once that was sent ${pauseMs} ms after a lone one`,
+      simulated(async (one, other, queue) => {
+        const consumer = one.consume(queue).then(() => one.consume(queue));
+        await settle();
+        await Promise.all([other.send(queue, "a"), sleep(pauseMs).then(() => other.send(queue, "b"))]);
+        expect(await msUntil(consumer)).toBeLessThan(AT_ONCE_MS);
+      }),
+    );
 
   it(
     "leave their rest to no call with a short wait, and to no late one",

@@ -164,3 +164,17 @@ it("changes its concurrency while it runs, and leases no more than its handlers 
   await expectState(0, 0);
   await consumer.stop();
 });
+
+it.each([
+  [0, true],
+  [600, false],
+])("after a full acquire that took %i ms, a refill is wanted: %s", async (ms, isWanted) => {
+  const clock = vi.spyOn(performance, "now").mockReturnValue(0);
+  const refills = new Refills<string>();
+  await refills.take(1, async () => {
+    clock.mockReturnValue(ms);
+    return ["a"];
+  });
+  refills.allow(new AbortController().signal);
+  expect(refills.isDue()).toBe(isWanted);
+});
