@@ -258,6 +258,36 @@ describe("idle consumers", () => {
   );
 });
 
+describe("the questions to a tick", () => {
+  for (const isBehindPooler of [false, true])
+    it(
+      `are asked once a second, in the check of the consumers, ${isBehindPooler ? "behind" : "without"} a pooler`,
+      simulated(async (one, _, queue) => {
+        one.isBehindPooler = isBehindPooler;
+        void one.consume(queue);
+        await settle();
+        const answers: boolean[] = [];
+        const stop = one.onTick(
+          () => ({ readings: [] }),
+          (hasChanged) => answers.push(hasChanged),
+        );
+        one.checks = 0;
+        await sleep(3_000);
+        stop();
+        await sleep(2_000);
+        expect([answers, one.checks]).toEqual([[false, false, false], isBehindPooler ? 20 : 5]);
+      }),
+    );
+
+  it(
+    "count as changed if the tick fails",
+    simulated(async (one) => {
+      one.isDown = true;
+      expect(await new Promise((resolve) => one.onTick(() => ({ readings: [] }), resolve))).toBe(true);
+    }),
+  );
+});
+
 describe("a process with an idle consumer", () => {
   for (const [maxMessages, bodies] of [
     [1, ["a"]],
