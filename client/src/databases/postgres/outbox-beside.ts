@@ -1,10 +1,10 @@
 /** The statements by which the connections of an embedded store hand over an outbox that lies in the same database. */
 import { bodyOf, type Work } from "../../coordinator/branch.ts";
 import type { Connection } from "../../http/connection.ts";
-import type { Claim } from "../../outbox/port.ts";
+import type { AskTick, Claim } from "../../outbox/port.ts";
 import { idsOf } from "../../outbox/rows.ts";
 import type { StoreSql } from "../../store-sql.ts";
-import type { Quote } from "./outbox-floor.ts";
+import { type FloorKeeper, newestOver, type Quote } from "./outbox-floor.ts";
 import { PLACE } from "./place.ts";
 import type { Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
@@ -36,6 +36,14 @@ export const storeBeside = async <Tx>(
     .catch(() => {});
   return place === own?.place ? storeSql : undefined;
 };
+
+/** Lets the store's tick look for rows, so that an idle outbox needs no statement of its own. */
+export const askTickOf =
+  <Tx>(store: StoreSql, { outbox }: Tables, floors: FloorKeeper<Tx>): AskTick =>
+  async (answer) => {
+    const newest = newestOver(outbox, await floors.current(), inDollars);
+    store.askNextTick(`(select max(id) from ${newest}) is not null`, answer);
+  };
 
 /**
  * Sends the messages and deletes their rows, if all of those still wait. If a policy or a trigger keeps a row, the division fails the
