@@ -16,6 +16,8 @@ export interface Invocation {
   readonly targets?: Targets;
   /** Only a local service passes it. It aborts when the caller of an acquire wants its answer now. */
   readonly endOfWait?: AbortSignal;
+  /** Only an embedded service passes it: see `Context`. */
+  readonly extraWaitMs?: number;
 }
 
 export const openCall = (invocation: Invocation): Promise<CallScope> => openChecked(invocation, "write");
@@ -41,7 +43,7 @@ export const openDispatcher = async (invocation: Invocation): Promise<Dispatcher
 
 const openChecked = async (invocation: Invocation, intent: Intent): Promise<CallScope> => {
   const service = await checkedService(invocation, intent);
-  return service.openCall(() => invocation.getRemainingTimeInMillis(), invocation.endOfWait);
+  return service.openCall(() => invocation.getRemainingTimeInMillis(), invocation.endOfWait, invocation.extraWaitMs);
 };
 
 const checkedService = async (invocation: Invocation, intent: Intent): Promise<Service> => {

@@ -23,6 +23,8 @@ import { declared, messageOf, put } from "../support/steps/messages.ts";
 import { aroundStore } from "../support/tables/around-store.ts";
 import { inSimulatedTime } from "./scheduler/scheduler.ts";
 
+const EXTRA_MS = 300_000;
+
 /** Each call of its store takes `callMs`, and those of one moment count as one round trip. */
 class Process extends TickingWakeUps {
   readonly trips = new Set<number>();
@@ -33,6 +35,7 @@ class Process extends TickingWakeUps {
   isBehindPooler = false;
   isDown = false;
   other: Process | undefined;
+  readonly home = { hold: undefined as "copy" | undefined, checkIfMoved: () => undefined };
   readonly #parts: ServiceParts;
   readonly #service;
 
@@ -47,7 +50,8 @@ class Process extends TickingWakeUps {
     });
     const store = () => Object.assign(parts.store(), counted);
     const clock = () => Date.now() + this.aheadMs;
-    this.#service = createService({ ...parts, store, clock, wakeUps: this, readsAtOnce: 40, history: "all" });
+    const own = { store, clock, wakeUps: this, readsAtOnce: 40, checksFormat: true, home: this.home };
+    this.#service = createService({ ...parts, ...own, history: "all" });
   }
 
   get isNotified(): boolean {
@@ -59,9 +63,17 @@ class Process extends TickingWakeUps {
     if (this.other?.isNotified) this.other.hear(queue, cause, messages);
   }
 
-  call(remainingMs = () => 30_000) {
-    return this.#service.openCall(remainingMs, new AbortController().signal);
+  call(remainingMs = () => 30_000, extraWaitMs = 0) {
+    return this.#service.openCall(remainingMs, new AbortController().signal, extraWaitMs);
   }
+
+  /** Like the call of an embedded consumer. */
+  async askForLong(queue: Queue) {
+    await this.checkFormat();
+    return this.ask(queue, {}, this.call(undefined, EXTRA_MS));
+  }
+
+  checkFormat = (): Promise<void> => this.#service.checkFormat("read");
 
   async send(queue: Queue, ...messages: readonly (string | Message)[]): Promise<void> {
     await announceAdded(this.call(), [await put(this.call(), queue, messages)]);
@@ -254,6 +266,64 @@ describe("idle consumers", () => {
         await put(other.call(), queue, ["a"]);
         expect(await msUntil(one.ask(queue, { waitSeconds }))).toBeLessThan(AT_ONCE_MS);
       }
+    }),
+  );
+});
+
+describe("an embedded consumer's call", () => {
+  /** Its first call searches, and so has the usual length. The timers confirm the format. */
+  const secondCall = async (one: Process, queue: Queue) => {
+    expect(await msUntil(one.askForLong(queue))).toBeLessThan(20_000 + AT_TICK_MS);
+    const stopTimers = one.onTick(() => ({ readings: [] }), one.checkFormat);
+    return { answer: one.askForLong(queue), stopTimers };
+  };
+
+  it(
+    "stays open while it rests",
+    simulated(async (one, _, queue) => {
+      const { answer } = await secondCall(one, queue);
+      expect(await msUntil(answer)).toBeCloseTo(20_000 + EXTRA_MS, -3);
+    }),
+  );
+
+  it(
+    "gets a late message at once",
+    simulated(async (one, other, queue) => {
+      const { answer } = await secondCall(one, queue);
+      await sleep(200_100);
+      await other.send(queue, "a");
+      expect(await msUntil(expect(answer).resolves.toHaveLength(1))).toBeLessThan(AT_ONCE_MS);
+    }),
+  );
+
+  it(
+    "ends after a late search that finds nothing, and leaves its rest",
+    simulated(async (one, other, queue) => {
+      const { answer } = await secondCall(one, queue);
+      await sleep(200_100);
+      await other.send(queue, messageOf("later", { delaySeconds: 3_600 }));
+      expect(await msUntil(answer)).toBeLessThan(AT_TICK_MS);
+      expect(await msUntil(one.askForLong(queue))).toBeGreaterThan(EXTRA_MS);
+    }),
+  );
+
+  it(
+    "ends when the store is held",
+    simulated(async (one, _, queue) => {
+      const { answer } = await secondCall(one, queue);
+      await sleep(100_000);
+      one.home.hold = "copy";
+      expect(await msUntil(answer)).toBeLessThan(AT_TICK_MS);
+    }),
+  );
+
+  it(
+    "ends when nothing has confirmed the format for a minute",
+    simulated(async (one, _, queue) => {
+      const { answer, stopTimers } = await secondCall(one, queue);
+      await sleep(100_000);
+      stopTimers();
+      expect(await msUntil(answer)).toBeLessThan(60_000 + AT_TICK_MS);
     }),
   );
 });
