@@ -1,7 +1,10 @@
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import type { Context, Handler } from "../../../local/handlers.ts";
 import type { Running } from "../../../local/shutdown.ts";
 import { startSchedule } from "../../../local/triggers/schedule.ts";
+import { turnsIn } from "../../../local/triggers/turns.ts";
+import { createService } from "../../../shared/runtime/service.ts";
+import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 
 let schedule: Running | undefined;
 
@@ -81,4 +84,43 @@ test("runs nothing with a period of 0", async () => {
   }, 0);
   await pause(50);
   expect(runs).toBe(0);
+});
+
+/** Processes of one store. Each asks for its turn at the given second of their common clock. */
+function sharingProcesses() {
+  const parts = onSqlite(":memory:");
+  onTestFinished(parts.close);
+  const startMs = Date.now();
+  let nowMs = startMs;
+  return (hold?: "environment") => {
+    const metrics = { mostQueues: 0, report: vi.fn() };
+    const home = { hold, checkIfMoved: () => undefined };
+    const takeTurn = turnsIn(createService({ ...parts, clock: () => nowMs, metrics, home }));
+    const runsAt = (second: number, lambda = "schedule/recovery"): Promise<boolean> => {
+      nowMs = startMs + second * 1_000;
+      return takeTurn(lambda, 60_000);
+    };
+    return { runsAt, report: metrics.report };
+  };
+}
+
+test("one process runs the recovery job for all, and another takes over after its death", async () => {
+  const start = sharingProcesses();
+  const [dying, second, third] = [start(), start(), start()];
+  for (const at of [0, 60]) {
+    expect([await dying.runsAt(at), await second.runsAt(at + 20), await third.runsAt(at + 40)]).toEqual([
+      true,
+      false,
+      false,
+    ]);
+  }
+  expect(second.report).toHaveBeenCalledWith({ UnrecoveredRecords: 0 });
+  expect(await second.runsAt(101, "schedule/wake")).toBe(true);
+  expect([await second.runsAt(140), await third.runsAt(160), await second.runsAt(200)]).toEqual([true, false, true]);
+});
+
+test("a held process keeps the recovery job from no other, and nor does a clock that was set back", async () => {
+  const start = sharingProcesses();
+  await start("environment").runsAt(0);
+  expect([await start().runsAt(1), await start().runsAt(-3_600)]).toEqual([true, true]);
 });
