@@ -97,3 +97,17 @@ it.each(["the same partition", "a partition of a growth", "the same partition, i
     expect(bodiesOf(await take(queue, 5))).toEqual(["first"]);
   },
 );
+
+it("the end of a message marks a crowd's list only if another message may wait behind it", async () => {
+  const queue = await declared(table.call());
+  await enqueueApart(table.call().store, queue.name, 40, (i) => ({ group: i < 2 ? "followed" : `alone-${i}` }));
+  const taken = (await Promise.all(Array.from({ length: 8 }, () => take(queue, 1)))).flat();
+  const { head = [], alone = [] } = Object.groupBy(taken, ({ batch }) => (batch.position === 0 ? "head" : "alone"));
+  const list = await listOf(queue);
+  expect([head.length, alone.length, list?.he]).toEqual([1, 7, 1]);
+
+  await acceptAll(alone);
+  expect(await listOf(queue)).toEqual(list);
+  await acceptAll(head);
+  expect(await listOf(queue)).toMatchObject({ r: [0] });
+});
