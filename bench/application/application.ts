@@ -1,5 +1,6 @@
 /** An ordinary application: many queues, some crons, three instances, and a few jobs a second. Mostly, its queues are idle. */
 import { setTimeout as sleep } from "node:timers/promises";
+import boss from "pg-boss/package.json" with { type: "json" };
 import { chosen } from "../peers/contest.ts";
 import { withStops } from "../peers/stage.ts";
 import { lineOf } from "../support/table.ts";
@@ -33,15 +34,45 @@ const SETTLE_SECONDS = 30;
 /** Each queue's maintenance runs once in this time. */
 const IDLE_SECONDS = 60;
 
+interface Figures {
+  readonly idle: Cost;
+  readonly job: Cost;
+  readonly waitMs: number;
+}
+
+interface Target {
+  readonly name: string;
+  readonly queues: number;
+  /** As a multiple of pg-boss's figure. */
+  readonly most: number;
+  readonly of: (figures: Figures) => number;
+}
+
+const TARGETS: readonly Target[] = [
+  { name: "round trips of an idle second", queues: 30, most: 0.8, of: ({ idle }) => idle.trips },
+  { name: "CPU time of an idle second", queues: 30, most: 1, of: ({ idle }) => idle.cpuMs },
+  { name: "round trips of a job", queues: 30, most: 1, of: ({ job }) => job.trips },
+  { name: "CPU time of a job", queues: 30, most: 1.3, of: ({ job }) => job.cpuMs },
+  { name: "median wait", queues: 30, most: 1.3, of: ({ waitMs }) => waitMs },
+  { name: "median wait", queues: 300, most: 3, of: ({ waitMs }) => waitMs },
+];
+const TARGET_WIDTHS = [40, 17, 13];
+
+const nameOf = (queues: number, way: Setup["way"]): string => `${queues} queues, ${way}`;
+
 const rows = [30, 300].flatMap((queues) =>
-  (Object.keys(ways) as Setup["way"][]).map((way) => ({ name: `${queues} queues, ${way}`, queues, way })),
+  (Object.keys(ways) as Setup["way"][]).map((way) => ({ name: nameOf(queues, way), queues, way })),
 );
 
-/** Prints a table in Markdown. The deployments of one size are idle at the same time, and get their jobs one after another. */
+/**
+ * Prints tables in Markdown. False if Cairn misses a target. The deployments of one size are idle at the same time, and get their jobs
+ * one after another.
+ */
 export const measureApplication = async (
   print: (line: string) => void,
   { only, scale = 1 }: ApplicationOptions,
-): Promise<void> => {
+): Promise<boolean> => {
+  const measured = new Map<string, Figures>();
   const sizes = Map.groupBy(chosen(rows, only), ({ queues }) => queues);
   print(lineOf(WIDTHS, HEAD));
   print(lineOf(WIDTHS));
@@ -58,8 +89,28 @@ export const measureApplication = async (
       for (const { one, idle } of rested) {
         const { job, waitMs } = await jobOf(one, idle, scale);
         print(lineOf(WIDTHS, [one.name, ...cellsOf(idle), ...cellsOf(job), waitMs.toFixed()]));
+        measured.set(one.name, { idle, job, waitMs });
       }
     });
+  return judge(print, measured);
+};
+
+/** Leaves out a target unless both of its rows were measured. */
+const judge = (print: (line: string) => void, measured: ReadonlyMap<string, Figures>): boolean => {
+  const judged = TARGETS.flatMap(({ name, queues, most, of }) => {
+    const own = measured.get(nameOf(queues, "openCairn"));
+    const peer = measured.get(nameOf(queues, "pg-boss"));
+    if (own === undefined || peer === undefined) return [];
+    const ratio = of(own) / of(peer);
+    const isMet = ratio <= most;
+    return { isMet, cells: [`${queues} queues, ${name}`, ratio.toFixed(2), `≤ ${most}${isMet ? "" : ": missed"}`] };
+  });
+  if (judged.length === 0) return true;
+  print("");
+  print(lineOf(TARGET_WIDTHS, ["Cairn", `× pg-boss ${boss.version}`, "target"]));
+  print(lineOf(TARGET_WIDTHS));
+  for (const { cells } of judged) print(lineOf(TARGET_WIDTHS, cells));
+  return judged.every(({ isMet }) => isMet);
 };
 
 const idleSecondOf = async (deployment: Deployment, scale: number): Promise<Cost> => {

@@ -5,7 +5,15 @@ import { withStops } from "../peers/stage.ts";
 import { lineOf } from "../support/table.ts";
 import { type EmbeddedOptions, inProcesses, ratioOf } from "./embedded.ts";
 import { importRateOf } from "./import.ts";
-import { type Application, type Load, latencyOf, quietTripsOf, rateOf, startApplication } from "./rounds.ts";
+import {
+  type Application,
+  type Load,
+  latencyOf,
+  newInstances,
+  quietTripsOf,
+  rateOf,
+  startApplication,
+} from "./rounds.ts";
 import type { Setup } from "./shops.ts";
 
 type Way = Pick<Setup, "way" | "batchSize">;
@@ -14,6 +22,8 @@ interface Row {
   readonly name: string;
   /** The least multiple of pg-boss's rate. */
   readonly target?: number | undefined;
+  /** Each of its runs starts its own processes. */
+  readonly isCold?: true;
   /** Returns jobs a second. */
   measure(application: Application, way: Way, jobs: number): Promise<number>;
   /** The size of a run, given the rate of the run before it. */
@@ -30,6 +40,8 @@ const RUN_SECONDS = { alone: 3, concurrent: 8 };
 const TRIAL_JOBS = 300;
 /** For each process, before the first row. V8 needs them to optimize the code that runs once for each round. */
 const WARM_UP_ORDERS = 1_500;
+/** Most users' processes never see more at once. */
+const FIRST_ORDERS = 300;
 const PROCESSES = 4;
 const MOST_IDLE_MS = 50;
 
@@ -45,7 +57,8 @@ export const measureDefaults = (
     const wanted = chosen([...rows, { name: "quiet" }], only);
     const application = await startApplication(scale, defer);
     const warming = { ...inProcesses(PROCESSES), atOnce: 12, orders: PROCESSES * WARM_UP_ORDERS, isBacklog: false };
-    for (const { way } of [SINGLE, DEFAULTS]) await rateOf(application, way, warming);
+    if (!wanted.every((row) => "isCold" in row))
+      for (const { way } of [SINGLE, DEFAULTS]) await rateOf(application, way, warming);
     let areMet = true;
     const judge = (target: string, isReached: boolean): string => {
       areMet &&= isReached;
@@ -111,6 +124,18 @@ const orderRows = (
       (await rateOf(application, way, { ...shape, ...options, orders, isBacklog })).value,
   }));
 
+const coldRow = (name: string, target: number | undefined, shape: Omit<Load, "isBacklog" | "orders">): Row => ({
+  name: `${name}; new processes`,
+  target,
+  isCold: true,
+  jobsAt: () => FIRST_ORDERS,
+  measure: (application, { way, ...options }) =>
+    withStops(async (defer) => {
+      const cold = { ...application, instance: newInstances(application.pool, defer) };
+      return (await rateOf(cold, way, { ...shape, ...options, orders: FIRST_ORDERS, isBacklog: false })).value;
+    }),
+});
+
 const busy = { sendersAtOnce: 8, atOnce: 12 };
 
 const rows: readonly Row[] = [
@@ -119,5 +144,9 @@ const rows: readonly Row[] = [
   ...orderRows("plain; 4; 8 + 12", [1.3, 1.6], { ...inProcesses(4), ...busy }),
   ...orderRows("keys; 1; 8 + 12", [1.1, 1.3], { ...inProcesses(1), ...busy, hasKeys: true }),
   ...orderRows("keys; 4; 8 + 12", [0.9, 1], { ...inProcesses(4), ...busy, hasKeys: true }),
+  coldRow("plain; 1; 8 + 12", undefined, { ...inProcesses(1), ...busy }),
+  coldRow("plain; 4; 8 + 12", 0.9, { ...inProcesses(4), ...busy }),
+  coldRow("keys; 1; 8 + 12", 0.7, { ...inProcesses(1), ...busy, hasKeys: true }),
+  coldRow("keys; 4; 8 + 12", 0.7, { ...inProcesses(4), ...busy, hasKeys: true }),
   { name: "an import of 5,000 rows", jobsAt: () => 5_000, measure: importRateOf },
 ];

@@ -54,12 +54,17 @@ export const startApplication = async (scale: number, defer: Defer): Promise<App
   const pool = await startPool(2, defer, "max_connections=500");
   await pool.query(CREATE_ORDERS);
   await (await startBoss(pool)).stop({ graceful: false });
+  const { root: releaseRoot } = await loadLastRelease(defer);
+  return { pool, scale, releaseRoot, instance: newInstances(pool, defer) };
+};
+
+/** Further processes on the same database, which run until `defer` ends them. */
+export const newInstances = (pool: Application["pool"], defer: Defer): Application["instance"] => {
   const { user, host, port, database } = pool.options;
   const instances: Promise<Instance>[] = [];
   const start = (): Promise<Instance> =>
     startRemote<Commands>(join(import.meta.dirname, "instance.ts"), { user, host, port, database }, defer);
-  const { root: releaseRoot } = await loadLastRelease(defer);
-  return { pool, scale, releaseRoot, instance: (number) => (instances[number] ??= start()) };
+  return (number) => (instances[number] ??= start());
 };
 
 /** From the start of the first order to the end of the last handler's function. For Cairn, also until it has all commits and receipts. */

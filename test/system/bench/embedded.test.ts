@@ -21,10 +21,15 @@ it("measures a row of each table in real processes, and pays each order once", a
 
 it("compares the defaults with pg-boss, and handles each job once", async () => {
   const lines: string[] = [];
-  await measureDefaults((line) => lines.push(line), { only: "keys; 4.*backlog|import|quiet", scale: 0.02, rounds: 1 });
+  await measureDefaults((line) => lines.push(line), {
+    only: "keys; 4.*backlog|keys; 1.*new|import|quiet",
+    scale: 0.02,
+    rounds: 1,
+  });
 
   expect(lines.slice(2)).toEqual([
     expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +)\| ≥ 0.9/),
+    expect.stringMatching(/^\| keys; 1.*new processes.*\(\d+\) +(\| [\d.]+ +)\| ≥ 0.7/),
     expect.stringMatching(/^\| an import.*\(\d+\) +\| [\d.]+ +\|/),
     ...Array(2).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
   ]);
