@@ -21,10 +21,12 @@ export type Sent = Enqueued["messages"][number];
  * The job of a cron, as an occurrence at this moment would send it. With the timer's headers, the handler gets its `message.timer`, and
  * the history lists the run under the cron.
  */
-export const cronJobOf = ({ key, message }: Timer, nowMs: number): Timer["message"] => ({
-  ...message,
-  headers: { ...message.headers, ...timerHeaders(key, nowMs) },
-});
+export const cronJobOf = ({ key, message }: Timer, nowMs: number): Timer["message"] => {
+  // A response shows a key as the group of a job that has none. In a send, that would name a group.
+  const { group, groupNamed, ...job } = message;
+  const isNamed = group !== undefined && (group !== job.key || groupNamed);
+  return { ...job, ...(isNamed && { group }), headers: { ...job.headers, ...timerHeaders(key, nowMs) } };
+};
 
 /** Doesn't write the timer. Like an occurrence, it ends the pause of the cron's earlier job, for which the new one would wait. */
 export const sendCronJob = async (service: Api, queue: string, job: Timer["message"]): Promise<Sent> => {
