@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { afterEach, expect, it, vi } from "vitest";
+import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { Refills } from "../../../client/src/consuming/refills.ts";
 import { Cairn, type Queue } from "../../../client/src/index.ts";
 import { useInProcessService } from "../../support/in-process.ts";
@@ -166,15 +166,21 @@ it("changes its concurrency while it runs, and leases no more than its handlers 
 });
 
 it.each([
-  [0, true],
-  [600, false],
-])("after a full acquire that took %i ms, a refill is wanted: %s", async (ms, isWanted) => {
-  const clock = vi.spyOn(performance, "now").mockReturnValue(0);
-  const refills = new Refills<string>();
-  await refills.take(1, async () => {
-    clock.mockReturnValue(ms);
-    return ["a"];
-  });
-  refills.allow(new AbortController().signal);
-  expect(refills.isDue()).toBe(isWanted);
-});
+  [0, 100, true],
+  [600, -100, true],
+  [600, 100, false],
+])(
+  "after a full acquire of %i ms, with a job that was sent at %i, a refill is wanted: %s",
+  async (ms, sentAtMs, isWanted) => {
+    const clock = vi.spyOn(Date, "now").mockReturnValue(0);
+    onTestFinished(() => clock.mockRestore());
+    const refills = new Refills<number>();
+    const acquire = async () => {
+      clock.mockReturnValue(ms);
+      return [sentAtMs];
+    };
+    await refills.take(1, acquire, Number);
+    refills.allow(new AbortController().signal);
+    expect(refills.isDue()).toBe(isWanted);
+  },
+);
