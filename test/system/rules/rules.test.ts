@@ -1,4 +1,4 @@
-// tags: slow needs-time needs-pythons nightly-on-mariadb nightly-on-mysql
+// tags: slow needs-time needs-pythons nightly-on-mysql
 /** Runs each scenario with a worker in Node, and with one in Python. */
 import { describe, it } from "vitest";
 import { useSideBySide } from "../../client/support/side-by-side.ts";
