@@ -89,3 +89,13 @@ const placeOf = (issue: unknown): string => {
   if (!Array.isArray(steps) || steps.length === 0) return "";
   return `${steps.map((step) => String(typeof step === "object" ? fieldsOf(step).key : step)).join(".")}: `;
 };
+
+/** The fields in which ORMs keep the driver's error. */
+const WRAPPERS = ["cause", "driverError", "original", "originalError", "meta", "driverAdapterError"];
+
+/** An error, and those that it wraps. */
+export const unwrapped = (error: unknown, depth = 0): Readonly<Record<string, unknown>>[] => {
+  if (typeof error !== "object" || error === null || depth > 5) return [];
+  const fields = error as Readonly<Record<string, unknown>>;
+  return [fields, ...WRAPPERS.flatMap((name) => unwrapped(fields[name], depth + 1))];
+};

@@ -1,5 +1,5 @@
 /** Work that outlives its transaction. */
-import { unwrapped } from "../../../client/src/databases/sql/errors.ts";
+import { unwrapped } from "../../../client/src/causes.ts";
 
 export const failure = new Error("no milk");
 

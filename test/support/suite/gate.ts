@@ -15,7 +15,7 @@ import { allFiles, filesWith, repeats, root } from "./tags.ts";
 const BUDGET_SECONDS = (30 * 60) / 1.25;
 
 /** The release run must end within two hours. Over so long a time, the changes of a shared machine's speed partly even out. */
-const RELEASE_BUDGET_SECONDS = 107 * 60;
+const RELEASE_BUDGET_SECONDS = 108 * 60;
 
 /** What `.ci/run` takes apart from vitest's files: installations, the check, the site, pytest, and the list of the full run. */
 const OTHER_SECONDS = 520;

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,5 +1,6 @@
+import { unwrapped } from "../../causes.ts";
 import { warnOnce } from "../../warn.ts";
-import { DatabaseTimeoutError, unwrapped } from "../sql/errors.ts";
+import { DatabaseTimeoutError } from "../sql/errors.ts";
 
 export const UNKNOWN_DATABASE = 1049;
 export const DUPLICATE_COLUMN = 1060;

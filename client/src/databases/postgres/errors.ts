@@ -1,5 +1,6 @@
+import { unwrapped } from "../../causes.ts";
 import { messageOf } from "../../errors.ts";
-import { DatabaseTimeoutError, unwrapped } from "../sql/errors.ts";
+import { DatabaseTimeoutError } from "../sql/errors.ts";
 
 /** The error comes from the server, not from the way to it. */
 export const isAnswer = (error: unknown): boolean => isSqlError(error, /^(?!08)/);
