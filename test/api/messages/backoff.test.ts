@@ -189,6 +189,8 @@ it("a rollback gives 99 messages of a batch another delay than its first, and th
 it("a rollback releases a hold that its read has not shown yet", async () => {
   const [queue, xid] = [await newQueue(c, ["a"]), newXid()];
   const accept = idsOf(await take(c, queue));
+  // The process would otherwise remember the batch, and not read it.
+  await one.restart();
   let beforeHold: object | undefined;
   one.onCall = async (call, next) => {
     if (!/Get/.test(call.operation) || !JSON.stringify(call.input).includes(`QUEUE#${queue}#`)) return next();
@@ -197,6 +199,9 @@ it("a rollback releases a hold that its read has not shown yet", async () => {
   };
   expectXa(await c.prepare(xid, { accept }), "XA_OK");
   expect(beforeHold).toBeDefined();
+  const { onCall } = one;
+  await one.restart();
+  one.onCall = onCall;
   expectXa(await c.rollback(xid, { backoff: true }), "XA_OK");
   one.onCall = undefined;
   service.wait(1_100);

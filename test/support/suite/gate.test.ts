@@ -10,7 +10,7 @@ it("a gate with the nightly files exceeds the budget", () => {
 });
 
 it("a release run that has each file twice exceeds its budget", () => {
-  expect(problemsOfRelease([...release, ...release])).toEqual([expect.stringContaining("its budget is 6420 s")]);
+  expect(problemsOfRelease([...release, ...release])).toEqual([expect.stringContaining("its budget is 6480 s")]);
 });
 
 it("a gate needs a test of each guarantee", () => {
